@@ -3,9 +3,9 @@
 //! A scheduled *sweep* reads all state records, warns a day before a stack expires, and then starts a destroy. Nobody
 //! reviews the plan of that destroy, so the sweep never destroys a stack that another stack needs (requirement G14).
 //!
-//! The sweep (`scheduled/expiry.rs` of `save-state`) narrows the stacks down with [`expiring_or_expired`], [`is_expired_and_unprotected`] and
-//! [`destroyable_groups`], and starts a [`destroy_of`] each group that remains. `cdkdctl` calls [`obstacle`] to explain why an
-//! expired stack still exists.
+//! The sweep is `scheduled/expiry.rs` of `save-state`. It narrows the stacks down with [`expiring_or_expired`],
+//! [`is_expired_and_unprotected`] and [`destroyable_groups`]. For each group that remains, it starts the run that
+//! [`destroy_of`] describes. `cdkdctl` calls [`obstacle`] to explain why an expired stack still exists.
 //!
 //! The parameter `records` has an `Extract` of each state record. That is its key, together with either the part that
 //! has its expiry, exports and imports, or the error from reading it.
@@ -55,8 +55,8 @@ pub fn is_expired_and_unprotected(deploy: &Deploy, now: Timestamp) -> bool {
 
 /// Returns the `expired` stacks that no other stack needs, in groups that are each destroyed by one run.
 ///
-/// A group has several stacks only if they need each other in a cycle. A stack that another expired stack needs is
-/// destroyed by a later sweep.
+/// For example, `Api` imports from `Data`, and both have expired. This sweep destroys only `Api`, and a later sweep
+/// destroys `Data`. A group has several stacks only if they need each other in a cycle.
 pub fn destroyable_groups(
     expired: &BTreeSet<RecordKey>,
     records: &[Extract<'_>],
@@ -66,8 +66,9 @@ pub fn destroyable_groups(
     for key in expired {
         let mut group = edges.dependents([key]);
 
-        // `dependents` includes the indirect ones. The stack can be destroyed only if each of them has expired, and the
-        // stack depends on it in turn. That also holds in the usual case, a stack without any dependents.
+        // `group` has the direct and indirect dependents. Usually there are none, and the stack is destroyed alone.
+        // Otherwise each dependent must have expired, and the stack must depend on it in turn, so that neither could go
+        // first.
         let all_dependents_are_in_expired_cycle =
             group.iter().all(|other| expired.contains(other) && edges.dependents([other]).contains(key));
         if !all_dependents_are_in_expired_cycle {
@@ -87,8 +88,8 @@ pub fn destroyable_groups(
     groups
 }
 
-/// Whether a stack outside `group` may import from `member`. The record of a consumer may name another producer than the one that has
-/// the export now, and only a scan finds such an import.
+/// Whether a stack outside `group` may import from `member`. For example, an export has moved from `Old` to `member`,
+/// and the record of its consumer still names `Old`. The edges on record miss that import, and only a scan finds it.
 fn may_be_imported_outside(member: &RecordKey, group: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> bool {
     let no_export_filter = None;
     // A scan that fails cannot exclude an importer.
@@ -148,8 +149,8 @@ fn stacks_that_need(key: &RecordKey, records: &[Extract<'_>]) -> Result<BTreeSet
     Ok(dependents)
 }
 
-/// Returns the name and the input of the run that destroys a group. `expires_at` is the latest expiry in the group. All
-/// sweeps of a day compute the same name, so Step Functions starts the run only once.
+/// Returns the name and the input of the run that destroys a group. `expires_at` is the latest expiry in the group. The
+/// name changes only with each full day since that expiry, so Step Functions starts the run once a day at most.
 pub fn destroy_of(
     group: &BTreeSet<RecordKey>,
     expires_at: Timestamp,

@@ -27,11 +27,15 @@ use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted_b
 use crate::state::{Deploy, Import, Record, ResourceLocation, ResourceState};
 
 impl StoredEntry {
-    /// Whether a plan needs a history entry: it changes the revision of the stack, its resources, or the producers of
-    /// its imports. It also needs one if it removes the stack, or finishes earlier moves or a staged deploy.
+    /// Whether a plan needs a history entry. It does if it:
     ///
-    /// Retrying the deletes that an earlier deploy left over needs no entry, because the entry of that deploy has
-    /// them. Otherwise a rollback would undo only the retry.
+    /// - changes resources or the revision of the stack,
+    /// - takes an import from another producer than before,
+    /// - removes the stack, or
+    /// - finishes the moves or the staged deploy of an earlier run.
+    ///
+    /// A plan that only retries failed deletes needs no entry, because the entry of the earlier deploy has these
+    /// deletes. If the retry had an entry of its own, a rollback would undo only the retry, and not that deploy.
     ///
     /// # Errors
     /// Returns the errors of [`BoundStack::revision`](crate::run::stack::BoundStack::revision).
@@ -71,7 +75,7 @@ impl StoredEntry {
         let stack_leaves = stack_config.reason.leaves();
 
         let cascaded_deletes = deleted_with_parent(plan.steps());
-        let context_of = |step: &Step| StepContext {
+        let context_of_step = |step: &Step| StepContext {
             is_deleted_with_parent: cascaded_deletes.iter().any(|(child, _parent)| child.id == step.id),
             stack_leaves,
         };
@@ -83,7 +87,7 @@ impl StoredEntry {
             app: stack_config.app.as_ref().map(|app| app.name.clone()),
             stage: stack_config.stage.clone(),
             stacks: stacks_to_list(config, task),
-            changes: changing_steps(plan).map(|step| describe_change(step, context_of(step))).collect(),
+            changes: changing_steps(plan).map(|step| describe_change(step, context_of_step(step))).collect(),
             moves: record.arrived_resources().filter_map(|address| describe_move(stack, address)).collect(),
             imported: newly_imported(stack),
         };
@@ -95,7 +99,7 @@ impl StoredEntry {
         let stored = Self {
             entry,
             found: published_resources(record),
-            removed: plan.steps().filter_map(|step| describe_removal(step, context_of(step))).collect(),
+            removed: plan.steps().filter_map(|step| describe_removal(step, context_of_step(step))).collect(),
             is_rolled_back: false,
             rollback_triggers: leaving_deploy.rollback_triggers,
             expires_at: leaving_deploy.expires_at,
@@ -124,7 +128,8 @@ fn has_new_changes(record: &Record, plan: &Plan) -> bool {
 fn is_retried_delete(step: &Step, last_deploy: &Deploy, stuck_deletes: &BTreeSet<ResourceAddress>) -> bool {
     let is_delete = match step.operation {
         Operation::Delete => true,
-        // A custom leftover is a custom resource whose handler has refused the delete.
+        // If the handler of a custom resource has refused the delete, a later step may retain that resource instead.
+        // Such a step also finishes the earlier delete.
         Operation::Retain => step.before.as_ref().is_some_and(ResourceState::is_custom_leftover),
         _ => false,
     };
@@ -132,7 +137,8 @@ fn is_retried_delete(step: &Step, last_deploy: &Deploy, stuck_deletes: &BTreeSet
         return false;
     }
 
-    // The record lists what its deploy has yet to delete, with one address such as `Queue#` for all pending deletes of a resource.
+    // The record lists what its deploy has yet to delete. A removed resource is listed by its address. All old
+    // resources from replacements of `Queue` share the one entry `Queue#`.
     let listed_address =
         if step.is_pending_delete() { step.address.all_pending_deletes() } else { step.id.clone() };
     last_deploy.has_left_over(&listed_address) || stuck_deletes.contains(&step.id)
@@ -168,7 +174,8 @@ fn describe_move(stack: &UnplannedStack, address: &ResourceAddress) -> Option<Mo
 /// The facts that decide whether the resource of a step stays in AWS, besides the step itself.
 #[derive(Clone, Copy)]
 struct StepContext {
-    /// Whether the resource is deleted together with its parent resource, even if the step retains it.
+    /// Whether AWS deletes the resource together with its parent, even if the step retains it. For example, Lambda
+    /// deletes a retained version with its function.
     is_deleted_with_parent: bool,
     /// Whether the stack is gone after the run.
     stack_leaves: bool,
@@ -196,6 +203,7 @@ fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Remova
 
     // `destination` is set if the resource has moved to another stack.
     let removal = if let Some(to) = state.destination() {
+        // The new stack may be destroyed later, and may leave the resource in AWS. A rollback then needs its state.
         let kept_state = may_outlive_stack(state).then(|| Box::new(state.clone()));
         Removal::Moved { to, state: kept_state }
     } else if is_retained && !context.is_deleted_with_parent {
@@ -210,13 +218,17 @@ fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Remova
     Some((identity_of(state), removal))
 }
 
-/// Whether a resource with data may stay in AWS when its stack leaves the app, so that a rollback can reuse it. Such a stack abandons a
-/// resource whose delete fails a second time. The rollback checks whether the resource still exists.
+/// Whether a resource with data may stay in AWS although its stack leaves the app. For example, the delete of a bucket
+/// has failed once, and the pruned stack abandons the bucket if the delete fails again.
+///
+/// The entry is written before that second try. So it lists the bucket as retained, and a rollback checks whether the
+/// bucket still exists.
 fn may_be_abandoned_with_data(state: &ResourceState) -> bool {
     state.failed_delete().is_some() && holds_data(state.type_name()) && Earlier::Retained(state).can_return()
 }
 
-/// Whether a stack is in the run only incidentally: it is redeployed to get new values (a follower), or the run finishes its pruning.
+/// Whether a stack is in the run only incidentally. Either it is a follower, which is redeployed only to get new
+/// values, or an earlier run has pruned it, and this run only retries a failed delete.
 fn is_incidental(stack: &UnplannedStack) -> bool {
     stack.reason() == StackReason::Follower || retries_failed_prune(stack)
 }
@@ -241,14 +253,16 @@ fn retries_failed_prune(stack: &UnplannedStack) -> bool {
     states.any(|(_, state)| state.failed_delete().is_some())
 }
 
-/// Whether a resource with data could be found again after its stack is gone, without confusing it with a later
-/// resource of the same name. That is so if its deletion policy retains it, or if its id was generated.
+/// Whether a resource has data, and can be recognized in AWS after its stack is gone. That is so if its deletion policy
+/// retains it, or if its id was generated. Otherwise, a table with the fixed name `orders` may have been deleted, and
+/// the `orders` in AWS may be a later table.
 fn may_outlive_stack(state: &ResourceState) -> bool {
     holds_data(state.type_name()) && (!is_deleted_by_policy(state) || has_generated_id(state))
 }
 
-/// Whether an import now comes from another stack. The export can move back only in a run that includes its
-/// consumers.
+/// Whether an import now comes from another stack. For example, an export moves from `Old` to `New`, and keeps its
+/// value. Nothing else changes in its consumer. But the export can move back only in a run that includes the consumer,
+/// so the consumer needs a history entry.
 fn gets_other_producer(stack: &UnplannedStack, plan: &Plan) -> bool {
     for (_, record) in stack.records() {
         for import in record.reads::<Import>().unwrap_or_default() {
@@ -274,8 +288,11 @@ fn revision_to_deploy(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
     Ok(stack.stack.revision(proxy)?.encode().digest)
 }
 
-/// Returns what the stack was before the run. `Revision` is a stored revision, which a rollback can deploy again. `New`
-/// means that the stack did not exist. `Other` is a stack without a stored revision, such as one that is being adopted.
+/// Returns what the stack was before the run:
+///
+/// - `Revision` if it had a stored revision, which a rollback can deploy again.
+/// - `New` if it did not exist.
+/// - `Other` if it existed without a stored revision, as a stack does that is being adopted.
 fn stack_before_run(stack: &UnplannedStack) -> Before {
     match stack.record.deploy().and_then(|deploy| deploy.revision) {
         Some(digest) if stack.deployed.is_stored => Before::Revision(digest),

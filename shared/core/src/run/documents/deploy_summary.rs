@@ -106,10 +106,11 @@ impl DeploySummary {
         self.stacks.iter().map(LoggedStack::key).collect()
     }
 
-    /// Whether a later run shares a stack with this run, and includes all stacks that this run was to change. Stacks
-    /// that were to be created or pruned are exempt, because the app may no longer have them.
+    /// Whether a later run makes up for this one. For example, this run was to change `Data` and `Api`, and has failed
+    /// halfway. It counts as a partial deploy until a later run has both stacks.
     ///
-    /// A run that has failed halfway no longer counts as a partial deploy once a later run covers it.
+    /// The later run has to share a stack with this run, and to include all stacks that this run was to change. Stacks
+    /// that were to be created or pruned are exempt, because the app may no longer have them.
     pub(crate) fn is_covered_by(&self, later: &Self) -> bool {
         let later_stacks = later.keys();
         if later_stacks.is_disjoint(&self.keys()) {
@@ -128,8 +129,8 @@ impl DeploySummary {
     /// # Errors
     /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this version of cdkd cannot read.
     pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
-        // The key of a summary has the *owner* of its run, a digest of the app or the caller. A run without an owner has no
-        // summary, and its key is that of an entry in the history of a stack.
+        // The key of a summary has the *owner* of its run, a digest of the app or the caller. A run without an owner is
+        // not in the log, and is known only from the history of a stack. `body` is then that history entry.
         let parsed = match run.owner {
             Some(_) => format::read(body),
             None => format::read(body).map(|entry| Self::from_entry(run, entry)),
@@ -139,7 +140,8 @@ impl DeploySummary {
 
     /// Builds the summary of a run that is not in the log from an entry in the history of one of its stacks.
     fn from_entry(run: &LoggedRun, entry: Entry) -> Self {
-        // The entry of a large run lists no stacks, so those that the run is known to have changed are added.
+        // The entry of a large run lists no stacks. So the stacks that the run is known to have changed are added.
+        // Their dependencies are unknown.
         let listed: BTreeSet<RecordKey> = entry.keys().collect();
         let unlisted = run.changed.difference(&listed).map(|key| StackOfLevel::new(key, []));
 
@@ -165,8 +167,8 @@ impl DeploySummary {
         self.stacks.iter().filter(|stack| !stack.is_dependency)
     }
 
-    /// Returns the direct dependencies of a stack in this run. Returns none for a stack that leaves the app, because
-    /// such a stack waits for all others regardless of its dependencies.
+    /// Returns the direct dependencies of a stack in this run. Returns none for a stack that leaves the app. The run
+    /// makes such a stack wait for all others, so its `needs` are not its dependencies.
     pub fn needs_of(&self, key: &RecordKey) -> Vec<RecordKey> {
         let Some(stack) = self.stack(key) else { return Vec::new() };
         if stack.leaves {
@@ -177,14 +179,16 @@ impl DeploySummary {
         stacks_of_run.filter(|candidate| stack.place.needs.contains(&id_in_run(candidate))).collect()
     }
 
-    /// Maps each stack to the stacks on which it depended before the run without using their values. Unlike `order`,
-    /// this does not describe the order in which the run has deployed them.
+    /// Maps each stack to its `depended_on`: the stacks on which it depended before the run only by `addDependency`.
+    /// `order` has the dependencies of the run itself.
     pub fn earlier_order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         self.stacks.iter().map(|stack| (stack.key(), stack.depended_on.clone())).collect()
     }
 
-    /// Maps each stack to its direct and indirect dependencies in this run. A stack that leaves the app gets its
-    /// `depended_on` instead, because the run makes it wait for all other stacks regardless of its dependencies.
+    /// Maps each stack to its direct and indirect dependencies in this run.
+    ///
+    /// The run makes a stack that leaves the app wait for all others, so the `needs` of such a stack are not its
+    /// dependencies. It gets its `depended_on` instead.
     pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let keys: BTreeMap<String, RecordKey> =
             self.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.key())).collect();

@@ -70,10 +70,11 @@ pub struct Moved {
 pub struct StoredEntry {
     #[serde(flatten)]
     pub entry: Entry,
-    /// The resources that the stack had before the run. It is `None` if the record did not show them reliably.
+    /// The identities of the resources that the stack had after its last successful deploy, by their addresses. It is
+    /// `None` if the record did not show them reliably.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<ResourceIdentities>,
-    /// What is to become of the resources that leave the stack, by their identities.
+    /// What is to become of the resources that leave the stack. Each key is the identity of a resource, as in `found`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<String, Removal>,
     /// Whether the run has rolled the stack back itself, after a failure or an alarm.
@@ -101,7 +102,9 @@ pub enum Removal {
     Moved {
         #[serde(flatten)]
         to: ResourceLocation,
-        /// The state of the resource, if it has data that a destroy of its new stack may leave in AWS.
+        /// The state of the resource, if it has data. A later destroy of its new stack may leave the resource in AWS,
+        /// and a rollback then needs this state. It is also `None` if the resource could not be recognized after such a
+        /// destroy (`may_outlive_stack` in `run/history.rs`).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state: Option<Box<ResourceState>>,
     },
@@ -117,19 +120,22 @@ impl Entry {
 impl StoredEntry {
     /// Returns the resources that were to leave the stack and stay in AWS. `kind` is the kind of the entry's run.
     ///
-    /// A resource that the user has told a redeploy to give up is left out, because it no longer belongs to any stack.
+    /// A resource that the user has told a redeploy to forget is left out, because it no longer belongs to any stack. A
+    /// later deploy must not take it for a resource that the stack has retained.
     pub fn retained(&self, kind: RunKind) -> impl Iterator<Item = Retained<'_>> {
         self.removed.iter().filter_map(move |(identity, removal)| {
             let Removal::Retained(state) = removal else { return None };
             let address_before_run = self.address_before_run(identity);
 
-            // A redeploy repeats the last deploy, so it removes a resource of that deploy only if the user has asked
-            // for it. `found` lists the resources of that deploy. Without the list, any resource may be one of them.
+            // A redeploy has the same templates as the last deploy. So a resource of that deploy leaves the stack only
+            // if the user has asked for it. `found` lists the resources of that deploy. If `found` is `None`, any
+            // resource may be one of them.
             let may_be_of_last_deploy = address_before_run.is_some() || self.found.is_none();
             if kind == RunKind::Redeploy && may_be_of_last_deploy {
                 return None;
             }
 
+            // `found` may lack the resource, as it does the old resource of an earlier replacement.
             let id = address_before_run.or_else(|| self.address_in_changes(state));
             Some(Retained { id, state })
         })

@@ -64,10 +64,10 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
                     prepared.entry(stack_id.clone()).or_default().early = Some(start);
                 }
             }
-            // The stack is updated. That can change which resource a name refers to, so later stacks wait for it.
-            // It replaces the inherited barriers, because it finishes only after them.
+            // The stack is not new. Its deploy may replace a resource or rewrite the policies of a role, so it becomes
+            // a barrier for later stacks. It finishes only after the inherited barriers, so it takes their place.
             Some(_) => upstream.barriers = BTreeSet::from([stack.key()]),
-            // The stack is unchanged. The stacks after it wait for all changing stacks before it.
+            // The stack is unchanged. All changing stacks before it become barriers for the stacks after it.
             None => upstream.barriers.extend(upstream.stacks.iter().cloned()),
         }
         upstreams.insert(stack_id, upstream);
@@ -130,8 +130,8 @@ fn is_new_stack(Deployment { stack, planned }: &Deployment) -> bool {
     stack.record_before_plan(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
 }
 
-/// Returns the stacks on which a stack depends without using a value. It is unknown what it needs from them, so they
-/// become barriers.
+/// Returns the upstream stacks on which a stack depends without using a value, as after `addDependency`. cdkd cannot
+/// know what the stack needs from them, so they become barriers.
 fn dependencies_without_values(
     deployment: &Deployment,
     direct_producers: &BTreeSet<RecordKey>,
@@ -149,8 +149,9 @@ fn dependencies_without_values(
 
 /// Records in `prepared` which outputs each producer has to offer for this early start.
 fn request_offers(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeMap<String, PreparedStack>) {
-    // Even a producer that offers no value gets an empty list. That makes its rollback wait for the early creates,
-    // which may refer to its resources by a literal name.
+    // Each upstream stack that is no barrier gets a set of offers, even an empty one. An early create may refer to a
+    // resource of that stack by a literal name, without any import. The empty set makes a rollback of that stack wait
+    // for the early creates.
     for producer in upstream.stacks.difference(&upstream.barriers) {
         let wanted = start.creates.values().flatten().filter(|value| value.producer == *producer);
         let offers = prepared.entry(id_in_run(producer)).or_default().offers.get_or_insert_default();
@@ -171,7 +172,8 @@ fn early_start(
     if direct_producers.is_subset(&upstream.barriers) {
         return Ok(None);
     }
-    // A producer may write an SSM parameter on which a condition depends.
+    // A producer may yet write an SSM parameter that this stack reads. A condition may depend on that parameter, so it
+    // is not certain which resources the stack has.
     if stack.stack.lookups.reads_writable_parameters() {
         return Ok(None);
     }
@@ -213,22 +215,24 @@ fn early_start(
     }))
 }
 
-/// Returns the resources that can be created early, each with the values of other stacks that it needs: those that it
-/// uses itself, and those that its dependencies need. Resources of nested stacks are never created early.
+/// Returns the resources that can be created early, each with the values of other stacks that it needs. These include
+/// the values that its dependencies need. For example, a security group imports the id of a VPC, so whatever depends on
+/// that group waits for the id too. Resources of nested stacks are never created early.
 fn early_creates(
     deployment: &Deployment,
     root_template: &Template,
     upstream_stacks: &BTreeSet<RecordKey>,
 ) -> BTreeMap<ResourceAddress, BTreeSet<OutputKey>> {
-    // The empty path is that of the root template.
-    let root_uses = match deployment.stack.own_reads.get("") {
+    let root_path = "";
+    let root_uses = match deployment.stack.own_reads.get(root_path) {
         Some(reads) => uses_of_upstream_values(deployment, reads, upstream_stacks),
         None => Vec::new(),
     };
 
-    // The plan lists a step after its dependencies, so `creates` has those that qualify by then.
+    // The plan lists a step after its dependencies. So a dependency that is not in `creates` yet is not created early.
     let mut creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>> = BTreeMap::new();
-    for step in deployment.planned.plan.applies.iter().filter(|step| is_harmless(step, root_template)) {
+    let applies = &deployment.planned.plan.applies;
+    for step in applies.iter().filter(|step| is_safe_to_create_early(step, root_template)) {
         let are_dependencies_early = step.needs.iter().all(|need| creates.contains_key(need));
         if !are_dependencies_early {
             continue;
@@ -246,9 +250,10 @@ fn early_creates(
     creates
 }
 
-/// Whether a resource of the root template affects nothing else when it is created, and is deleted by both a rollback
-/// and a destroy.
-fn is_harmless(step: &Step, template: &Template) -> bool {
+/// Whether a resource may be created early, as far as the resource itself decides. It must be in the root template, and
+/// must affect nothing else when it is created, as a queue does. Its deletion policy must not retain it, so that both a
+/// rollback and a destroy delete it.
+fn is_safe_to_create_early(step: &Step, template: &Template) -> bool {
     let Some(resource) = template.resources.get(step.address.as_str()) else { return false };
     if !is_passive(&step.type_name, &step.desired) {
         return false;
@@ -256,7 +261,7 @@ fn is_harmless(step: &Step, template: &Template) -> bool {
     if resource.deletion_policy.is_some_and(DeletionPolicy::retains) {
         return false;
     }
-    // A policy that is attached to a role from elsewhere would change what that role may do.
+    // A policy on a role of another stack would at once change what that role may do.
     attached_roles(&resource.properties).iter().all(|role| is_ref_to_resource(role, template))
 }
 

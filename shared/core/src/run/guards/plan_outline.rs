@@ -28,7 +28,8 @@ pub struct PlanOutline {
     revision: Option<Digest>,
     /// The logical ids with open calls. The plan has warned that it does not know their results.
     unfinished: BTreeSet<ResourceAddress>,
-    /// The identities of the physical resources that the record had under these logical ids.
+    /// The identities of the physical resources that the record had under the `unfinished` logical ids. If such a
+    /// logical id later has a resource that is not in this set, an open call has created it.
     known_resources: BTreeSet<String>,
     steps: Vec<StepOutline>,
 }
@@ -39,7 +40,7 @@ struct StepOutline {
     #[serde(rename = "logicalId")]
     address: ResourceAddress,
     operation: Operation,
-    /// The digest of the resource and of the properties from which the step starts.
+    /// The digest of the identity and the recorded properties of the resource before the step.
     start: Digest,
     /// This is `None` unless the step deletes, retains or replaces an existing resource, or may replace it.
     removal: Option<Removal>,
@@ -92,11 +93,15 @@ impl PlanOutline {
         use Operation::{Adopt, Check, Create, Delete, Note, Replace, Retain, Update};
 
         match step.operation {
-            // A check changes its resource only if another step does. Deletes and retains are left to
-            // `allows_removal`.
+            // A `Check` changes its resource only if another step changes an input, and a `Note` changes only the
+            // record. `allows_removal` judges a `Delete` or a `Retain`.
             Check | Note | Delete | Retain => true,
+            // For example, the open call has created the queue that the plan was to create. The queue may need an
+            // update now.
             Update => self.has_open_call(step) || self.was_approved_as(step, &[Update, Check, Replace]),
+            // For example, the open call has deleted the old resource of a replacement, so only the create is left.
             Create => self.was_approved_as(step, &[Create, Replace]),
+            // For example, the open call has created a queue under a name that the template has changed since.
             // `allows_removal` still has to allow the loss of the old resource.
             Replace => self.was_approved_as(step, &[Replace, Create, Update, Check]),
             Adopt => self.was_approved_as(step, &[Adopt]),
@@ -120,8 +125,8 @@ impl PlanOutline {
     fn allows_removal(&self, step: &StepOutline) -> bool {
         let Some(removal) = &step.removal else { return true };
 
-        // A resource that the stopped run has created may be removed, unless it holds data: no plan has shown that
-        // loss.
+        // A resource that an open call has created was not on record, so the approved plan could not show its removal.
+        // It may be removed anyway, unless data would be lost. Nobody has approved such a loss.
         let was_made_by_open_call =
             self.has_open_call(step) && !self.known_resources.contains(&removal.identity);
         if was_made_by_open_call && !removal.loses_data {

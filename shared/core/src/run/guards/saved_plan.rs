@@ -60,9 +60,11 @@ pub struct Basis {
     /// of earlier versions of cdkd lack this field.
     #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
     pub losing_readers: Option<BTreeSet<String>>,
-    /// The outline is compared instead of `record` and `steps` if both the saved and the current basis have one. A
-    /// deploy of a saved plan always makes one. A dry run makes one if a stack of the run has open calls of a stopped
-    /// run, because finishing those changes the record and the steps.
+    /// The steps without their values. If both the saved and the current basis have an outline, the outlines are
+    /// compared instead of `record` and `steps`.
+    ///
+    /// A dry run makes an outline only if a stopped run has left open calls in a stack of the run. The deploy finishes
+    /// these calls first, which changes the record and the steps. The deploy of a saved plan always makes an outline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outline: Option<PlanOutline>,
 }
@@ -93,14 +95,15 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
     Ok(Some(id))
 }
 
-/// Returns the name of an option or a field that the input must not have beside `planId`.
+/// Returns the name of an option or a field that the input must not have beside `planId`, such as `parameters`.
 ///
-/// It resets all that is allowed to its default. Defaults are not serialized, so whatever remains in the JSON is
-/// forbidden.
+/// This function resets each allowed setting to its default. Defaults are not serialized, so whatever remains in the
+/// JSON is forbidden.
 fn first_forbidden_field(request: DeployRequest) -> Option<String> {
     let Options { dry_run, publish_only, .. } = request.start.options;
 
-    // Whatever decides the changes is forbidden. So are `dryRun` and `publishOnly`, which the next call resets.
+    // `without_execution_settings` keeps what decides the changes, all of which is forbidden. It also resets `dryRun`
+    // and `publishOnly`. These two are forbidden too, so they are put back.
     let mut forbidden = without_execution_settings(request);
     forbidden.start.options.dry_run = dry_run;
     forbidden.start.options.publish_only = publish_only;
@@ -125,7 +128,8 @@ fn without_execution_settings(request: DeployRequest) -> DeployRequest {
 }
 
 impl SavedPlan {
-    /// Begins the document with the input of a dry run, and with the upload that it has read.
+    /// Begins the document with the input of a dry run, and with the upload that the dry run has read. Planning fills
+    /// in `stacks` later.
     pub fn new(input: &Value, upload: UploadVersion) -> Result<Self> {
         let (request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
         Ok(Self {
@@ -136,7 +140,8 @@ impl SavedPlan {
         })
     }
 
-    /// Returns the key of the document in the runs bucket. No execution can have a name with `~`.
+    /// Returns the key of the document in the runs bucket. No execution can have a name with `~`, so the folder is
+    /// never that of a run.
     pub fn key(id: &str) -> String {
         format!("runs/~{id}/plan.json")
     }
@@ -178,7 +183,8 @@ impl SavedPlan {
         format::read(body).map_err(|why| why.into_error(&format!("the plan `{id}`"), MAKE_NEW_PLAN))
     }
 
-    /// Completes the input of a deploy that names this plan. Whoever names a plan has approved it.
+    /// Returns the `given` input of a deploy that names this plan, with the saved input merged in. Whoever names a plan
+    /// has approved it, so the result asks for no further approval.
     pub fn complete_input(&self, given: &Value) -> Value {
         let mut input = given.clone();
         input["planId"] = Value::Null;
@@ -215,7 +221,7 @@ pub(crate) fn outdated(why: &str) -> Error {
         .hint(format!("{MAKE_NEW_PLAN}, review it, and deploy it"))
 }
 
-/// The hint has no command: a saved plan knows neither the folder nor the context of its app, and a command without
+/// This hint names no command. A saved plan knows neither the folder nor the context of its app, and a command without
 /// them would plan something else.
 const MAKE_NEW_PLAN: &str = "make a new plan from the version of the app that you want to deploy";
 
@@ -224,7 +230,8 @@ pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {
     error.detail("changedStack", json!(key))
 }
 
-/// Returns the first stack that `with_changed_stack` has added to an error, or in one of its parts.
+/// Returns the stack that `with_changed_stack` has added to an error. If the error combines several errors, it returns
+/// the first stack that any of them has.
 pub fn changed_stack(error: &Error) -> Option<RecordKey> {
     let details = error.details();
     if let Some(stack) = details.get("changedStack") {
@@ -250,9 +257,12 @@ pub(crate) fn digest_of_records<'r>(records: impl Iterator<Item = (&'r StackPath
     digest(records.map(|(path, record)| (path, without_doubts(record.content()))).collect())
 }
 
-/// Removes the parts of a record that a real run changes before it plans, but a dry run does not: the marks of
-/// [doubtful](crate::state::ResourceState::is_doubtful) (possibly deleted) resources, and the unanswered calls. A
-/// resource that turns out to be gone still changes the digest.
+/// Removes the parts of a record that would differ between a dry run and the deploy of its plan. These are the
+/// unanswered calls, and the marks of [doubtful](crate::state::ResourceState::is_doubtful) (possibly deleted)
+/// resources.
+///
+/// For example, a failed delete has left a queue doubtful. A real run reads the queue and clears the mark before it
+/// plans, but a dry run does not change the record. If the queue turns out to be gone, the digest still changes.
 fn without_doubts(mut record: Value) -> Value {
     if let Some(Value::Object(deploy)) = record.get_mut("deploy") {
         deploy.shift_remove("unansweredCalls");
@@ -292,7 +302,7 @@ impl Basis {
 
     /// Describes the first difference between this approved basis and the current one.
     fn first_difference(&self, current: &Self) -> Option<&'static str> {
-        if !self.has_same_record(current) {
+        if !self.allows_record_of(current) {
             return Some(RECORD_HAS_CHANGED);
         }
         if self.imports != current.imports {
@@ -313,7 +323,9 @@ impl Basis {
         None
     }
 
-    fn has_same_record(&self, current: &Self) -> bool {
+    /// Whether the stack's state still fits the approved plan. With outlines, the record may have changed, as long as
+    /// no other deploy has succeeded.
+    fn allows_record_of(&self, current: &Self) -> bool {
         match (&self.outline, &current.outline) {
             (Some(approved), Some(current)) => approved.has_same_deploy(current),
             _ => self.record == current.record,
@@ -327,6 +339,8 @@ impl Basis {
         }
     }
 
+    /// Whether each reader that may now lose a resource was in the approved plan too. If either basis lacks the list,
+    /// as a plan of an earlier version of cdkd does, there is nothing to compare.
     fn allows_losing_readers_of(&self, current: &Self) -> bool {
         match (&self.losing_readers, &current.losing_readers) {
             (Some(approved), Some(current)) => current.is_subset(approved),

@@ -93,7 +93,9 @@ fn new_nested_stacks(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Ch
     missing.into_iter().map(|(address, state)| Change::Put { address, state }).collect()
 }
 
-/// Returns the changes for the resources that left in an earlier run, have not arrived, and now get another destination.
+/// Returns the changes that give unfinished moves another destination. For example, an earlier run has begun to move a
+/// queue from `A` to `B`, and has stopped before the queue arrived. This run moves the queue to `C`, so the departure
+/// in `A` has to name `C`.
 fn redirections(record: &Record, outgoing: &[&Move]) -> Vec<Change> {
     let mut changes = Vec::new();
     for (departure, to) in record.departures() {
@@ -117,7 +119,9 @@ fn address_after_renames(address: ResourceAddress, record: &Record, outgoing: &[
         if moved.crosses_stacks() || *moved.from.address() != address {
             continue;
         }
-        // After a swap, the id stands for another resource than the moving one. The dependency is then up to date.
+        // For example, `Blue` and `Green` swap their logical ids, and the record already shows the swap. `Blue` then
+        // has another resource than the one that moves from there. The dependency is already renamed, and must not be
+        // renamed back.
         let is_swapped = record.view(&address).is_some_and(|state| state.id() != moved.physical_id);
         if !is_swapped {
             return moved.to.address().clone();
@@ -135,7 +139,8 @@ fn change_for_move(address: &ResourceAddress, state: ResourceState, moved: &Move
     }
 }
 
-/// Whether a resource that does not move itself has to give up its logical id to a resource that does.
+/// Whether a resource that does not move itself has to give up its logical id to a resource that does. For example, a
+/// rollback moves a table back to `Orders`, where a later deploy has created another table.
 fn is_displaced(key: &RecordKey, moves: &[Move], address: &ResourceAddress, state: &ResourceState) -> bool {
     let is_same_resource = |moved: &Move| moved.physical_id == state.id();
     let wants_address = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.address() == address;
@@ -165,10 +170,9 @@ fn outputs_naming(
     address: &ResourceAddress,
     state: &ResourceState,
 ) -> ReadValues {
-    // Nothing is deleted here. `DeletedResources` is used because it can find the id and the attributes of a resource
-    // in a value.
-    let resource_matcher =
-        DeletedResources::new(record, [address.to_owned()].into(), &[(address, String::new(), state)]);
+    // The resource leaves `address`, so its own entry does not count among those that stay.
+    let vacated_addresses = BTreeSet::from([address.to_owned()]);
+    let resource_matcher = matcher_for(record, vacated_addresses, address, state);
     let output_read = |output_name: &str| OutputRead {
         source_stack: key.stack.to_string(),
         source_region: key.region.to_string(),
@@ -180,11 +184,24 @@ fn outputs_naming(
     let mut values: ReadValues =
         outputs.map(|(name, value)| (output_read(&name).id(), [digest(&value)].into())).collect();
 
-    // An output that is gone or has changed may have named the resource too. So the wildcard `ANY_OUTPUT` gets the
-    // digests of the id and the attributes.
+    // A reader may still use an ARN that it has read from an output which has since been removed or changed. The name
+    // of that output is unknown. So the wildcard `ANY_OUTPUT` gets the digests of the id and the attributes.
     let identities = resource_matcher.identities().map(|text| digest(&text.into()));
     values.insert(output_read(ANY_OUTPUT).id(), identities.collect());
     values
+}
+
+/// Returns a matcher that finds the id and the attributes of one resource in values. It is a `DeletedResources`,
+/// although a move deletes nothing. `vacated_addresses` are the entries of `record` that lose their resources.
+fn matcher_for(
+    record: &Record,
+    vacated_addresses: BTreeSet<ResourceAddress>,
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> DeletedResources {
+    // The callers only search for texts, and never compare fingerprints.
+    let no_fingerprint = String::new();
+    DeletedResources::new(record, vacated_addresses, &[(address, no_fingerprint, state)])
 }
 
 /// Returns the resources that have departed from a stack in these moves, each with its move.
@@ -208,7 +225,7 @@ pub fn arrivals(
     moves: &[Move],
 ) -> Vec<Change> {
     let mut changes = Vec::new();
-    // Maps each resource of the stack to the arriving resources that it refers to.
+    // A *user* is a resource of this stack that refers to an arriving resource. This maps each user to those arrivals.
     let mut arrivals_by_user = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
     for (moved, state) in in_transit {
         // An earlier call may have added the resource already.
@@ -230,7 +247,8 @@ pub fn arrivals(
         dependencies.retain(|address| record.view(address).is_some());
         changes.extend(earlier_departures.into_iter().map(Change::Forget));
 
-        // Of its dependencies in the old stack, only those remain that move to this stack too.
+        // Of its dependencies in the old stack, only the ones remain that move to this stack too. They get their new
+        // addresses.
         let mut state = state.clone().into_arrival(&moved.from, &moved.to);
         for dependency in state.dependency_list() {
             let old_location = ResourceLocation::new(&moved.from.stack, &dependency);
@@ -296,27 +314,30 @@ pub fn empty_nested_stack_removals(record: &Record, begun: &Begun) -> Vec<Change
         .collect()
 }
 
-/// Returns the resources of a stack that refer to an arriving resource. They got its name through an import or an
-/// output, so no recorded dependency says yet that they have to be deleted first.
+/// Returns the resources of a stack that refer to an arriving resource. For example, a function has imported the URL of
+/// a queue, and the queue now moves into the function's stack. No recorded dependency says yet that the function has to
+/// be deleted before the queue.
 pub(super) fn users_of<'r>(
     record: &'r Record,
     address: &ResourceAddress,
     arriving: &ResourceState,
 ) -> Vec<&'r ResourceAddress> {
-    // Nothing is deleted here. `DeletedResources` is used because it knows the names that identify a resource.
-    let resource_matcher =
-        DeletedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
+    // An arrival takes no resource out of this record.
+    let vacated_addresses = BTreeSet::new();
+    let resource_matcher = matcher_for(record, vacated_addresses, address, arriving);
     let names_arriving_resource =
         |text: &str| resource_matcher.identities().any(|name| contains_name(text, name));
     let dependencies_of = |address: &ResourceAddress| {
         record.view(address).map(ResourceState::dependency_list).unwrap_or_default()
     };
     // What the arriving resource depends on cannot also be its user, or the dependencies would form a cycle.
-    let dependencies = reachable(arriving.dependency_list(), dependencies_of);
+    let dependencies_of_arriving = reachable(arriving.dependency_list(), dependencies_of);
 
     let mut users = Vec::new();
     for (user, state) in record.resource_states() {
-        if !dependencies.contains(user) && strings(state.properties()).any(names_arriving_resource) {
+        if !dependencies_of_arriving.contains(user)
+            && strings(state.properties()).any(names_arriving_resource)
+        {
             users.push(user);
         }
     }
