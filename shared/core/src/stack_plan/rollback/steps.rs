@@ -152,7 +152,7 @@ fn has_stopped_halfway(before: &ResourceState, now: &ResourceState) -> bool {
     now.is_incomplete() && before != now
 }
 
-/// Whether the run has newly marked a property as changed by hand, which means that AWS may not have the recorded value.
+/// Whether the run has newly marked a property as changed by hand. AWS may then not have the recorded value.
 fn has_found_manual_change(before: &ResourceState, now: &ResourceState) -> bool {
     now.changed_by_hand().any(|name| before.changed_by_hand().all(|name_before| name_before != name))
 }

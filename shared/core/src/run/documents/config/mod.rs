@@ -442,8 +442,8 @@ impl StackConfig {
         RecordKey::new(self.stack.clone(), self.region.clone())
     }
 
-    /// Returns the settings that must stay the same between saving a plan and deploying it. These are all settings except
-    /// `expiry`, `rollback_resources` and `depends_on`.
+    /// Returns the settings that must stay the same between saving a plan and deploying it. These are all settings
+    /// except `expiry`, `rollback_resources` and `depends_on`.
     ///
     /// Saved plans have a digest of exactly this JSON, so a change of its form invalidates them.
     pub fn planned_part(&self) -> Value {

@@ -244,8 +244,9 @@ impl Comparison<'_> {
             return;
         }
 
-        // The earlier text is masked as a whole. The rest of this function looks for the part that is the secret, so that
-        // it is masked in other texts too. Such a part goes only to `everywhere`, because `local` matches whole values.
+        // The earlier text is masked as a whole. The rest of this function looks for the part that is the secret, so
+        // that it is masked in other texts too. Such a part goes only to `everywhere`, because `local` matches whole
+        // values.
         self.found.add(before.to_owned());
         if let Some(old_document) = as_document(before)
             && let Some(new_document) = as_document(after)
