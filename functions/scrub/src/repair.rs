@@ -62,8 +62,8 @@ async fn needs_repair(bodies: &[Body], prefix: &str, reader: &SecretReader) -> R
         let Some(Kind::Record(key)) = Kind::classify(&object.key, prefix) else { continue };
         let Ok(record) = Record::parse(body, &key) else { continue };
 
-        // Only records that this cdkd has deployed are repaired. Another tool would send a reference in an attribute as
-        // literal text.
+        // A record without the section `deploy` belongs to another tool, and is not repaired. That tool would not
+        // resolve a reference in an attribute, and would send it to AWS as literal text.
         if record.deploy().is_some() {
             any_is_exposed |= !exposing_resources(&key, &record, reader).await?.is_empty();
         }
@@ -72,8 +72,10 @@ async fn needs_repair(bodies: &[Body], prefix: &str, reader: &SecretReader) -> R
 }
 
 /// Describes which secrets can have reached a custom resource, and so are masked in its attributes. Its handler may
-/// read and echo any secret of its stack (`reads_secrets`). `shown_in_outputs` and `visible` are values that are public anyway,
-/// and can keep a match from being masked.
+/// read any secret of its stack and return it (`reads_secrets`).
+///
+/// A value that is public anyway is not masked, even if it equals a field of a secret. For example, a secret's field
+/// `host` may equal an output of the stack (`shown_in_outputs`) or a physical id (`visible`).
 fn secret_flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
     let mut flow = SecretFlow {
         reads_secrets: true,
@@ -89,7 +91,8 @@ fn secret_flow(key: &RecordKey, record: &Record, state: &ResourceState) -> Secre
     flow
 }
 
-/// Returns the custom resources that have a credential of their own, or repeat one.
+/// Returns the custom resources whose attributes expose a credential in plain text. Either an attribute is named like a
+/// credential, or it repeats the value of a secret that the stack uses.
 async fn exposing_resources(
     key: &RecordKey,
     record: &Record,
@@ -101,14 +104,17 @@ async fn exposing_resources(
             continue;
         }
 
-        // The redactor can only mask the secrets that the reader has read. A `minted` secret is one that AWS has generated.
+        // The redactor can only mask the secrets that the reader has read. The `minted` secrets, which AWS has
+        // generated, are left out.
         for secret in secrets_of(record).iter().filter(|secret| secret.minted.is_none()) {
             reader.try_read([secret]).await?;
         }
 
         // The attributes repeat a secret if masking changes them.
         let attributes = state.attributes().into();
-        let masked = reader.redactor_for(&secret_flow(key, record, state)).value(&attributes, None);
+        let no_desired_value = None;
+        let masked =
+            reader.redactor_for(&secret_flow(key, record, state)).value(&attributes, no_desired_value);
         let repeats_secret = masked != attributes;
         if repeats_secret || !state.exposed_credentials().is_empty() {
             addresses.push(address.clone());

@@ -2,8 +2,8 @@
 //! recent objects and a [backlog](cdkd_core::scrub::backlog) of old ones. The backlog is searched first, in slices, and
 //! its progress is saved so that another invocation can continue.
 //!
-//! One object may have the reference to a secret whose value has leaked into another. For example, only an old template
-//! refers to a password, while an old version of the record has its value. So new backlog objects are read twice:
+//! The reference to a secret and its leaked value may be in different objects. For example, only an old template refers
+//! to a password, while an old version of the record has its value. So new backlog objects are read twice:
 //! `read_backlog` collects the secrets that they *mention*, and `search_backlog` then searches them for the values.
 //!
 //! Objects that an earlier scrub found clean are *known*. Their mentions are stored, so they skip the first pass. They
@@ -44,7 +44,8 @@ pub(crate) struct UnitSearch<'s> {
     /// The name of the unit in the documents of the scrub: the number of its batch and its position there, such as
     /// `2-17`.
     part: String,
-    /// What the search of the stacks has found. It is evidence for the documents of a run.
+    /// What the search has found in the stacks of the same batch. The documents of a run repeat what has leaked into
+    /// its stacks, so this is evidence if the unit is a run.
     stack_verdicts: &'s StackVerdicts,
     mentions: Mentions,
     /// How far the backlog has been read and searched, and the findings so far.
@@ -94,15 +95,15 @@ impl<'s> UnitSearch<'s> {
         }
         self.add_producers().await?;
 
-        let searches_known = self.must_search_known_objects();
-        if searches_known {
+        let must_search_known = self.must_search_known_objects();
+        if must_search_known {
             bodies.extend(self.read_known_recent_objects().await?);
         }
 
         // `Knowledge` has the values of the mentioned secrets, which the search looks for.
         let mut knowledge =
             Knowledge::read(&bodies, &self.mentions, &self.region, values, &invocation.settings).await?;
-        if self.search_backlog(&mut knowledge, searches_known).await? == Status::OutOfTime {
+        if self.search_backlog(&mut knowledge, must_search_known).await? == Status::OutOfTime {
             return Ok(Status::OutOfTime);
         }
 
@@ -148,8 +149,12 @@ impl<'s> UnitSearch<'s> {
         Ok(bodies)
     }
 
-    /// Whether the unit is a clean stack whose objects the next scrub may skip. It must not skip them if a value stayed
-    /// only because the app deploys it, or if the secrets changed during the search.
+    /// Whether the unit is a clean stack whose objects the next scrub may skip. Two things forbid that:
+    ///
+    /// - `depends_on_app`: a match was left in place only because of what the app deploys today. The next scrub has to
+    ///   judge it again.
+    /// - `has_other_secrets`: the secrets changed between two invocations, so the first slices were not searched for
+    ///   all of them.
     fn may_remember_as_clean(&self) -> bool {
         let examined = &self.progress.examined;
         let is_stack = matches!(self.unit.owner, Owner::Stack(_));
@@ -170,9 +175,12 @@ impl<'s> UnitSearch<'s> {
         documents.add_secrets_of_producers(&mut self.mentions).await
     }
 
-    /// Collects the secrets that the new backlog objects mention. An object that is the first to mention a secret or a
-    /// producer is *informative*, and is added to `bodies`. It is thus searched last, together with the recent objects.
-    /// If it were deleted with its slice, a later invocation could no longer learn the secret from it.
+    /// Collects the secrets that the new backlog objects mention.
+    ///
+    /// An object that is the first to mention a secret or a producer is *informative*, like the old template that alone
+    /// refers to a password. Such an object is added to `bodies`, and so is searched last, together with the recent
+    /// objects. If it were searched with its slice, it might be deleted there, and a later invocation could no longer
+    /// learn of the password.
     async fn read_backlog(&mut self, bodies: &mut Vec<Body>) -> Result<Status> {
         let documents = &self.examiner.documents;
         let prefix = &self.examiner.invocation.settings.prefix;
@@ -183,7 +191,8 @@ impl<'s> UnitSearch<'s> {
             positions.filter_map(|position| self.division.backlog.get(*position).copied()).collect();
         bodies.extend(documents.read_mentions(&informative, &mut self.mentions, &self.region).await?);
 
-        // The pattern matches a slice that is not empty. `progress.read` is the position up to which the backlog has been read.
+        // `progress.read` is the position up to which the backlog has been read. The loop ends at the first empty
+        // slice.
         while let slice @ [_, ..] = self.division.slice(self.progress.read) {
             let not_known: Vec<&StoredObject> =
                 slice.iter().copied().filter(|object| !object.known).collect();
@@ -210,9 +219,10 @@ impl<'s> UnitSearch<'s> {
         Ok(Status::Finished)
     }
 
-    /// Searches the backlog slice by slice. Known objects are skipped unless `searches_known` is set.
-    async fn search_backlog(&mut self, knowledge: &mut Knowledge, searches_known: bool) -> Result<Status> {
-        // The stack must not be remembered as clean if a secret got a new value between two invocations.
+    /// Searches the backlog slice by slice. Known objects are skipped unless `must_search_known` is set.
+    async fn search_backlog(&mut self, knowledge: &mut Knowledge, must_search_known: bool) -> Result<Status> {
+        // The first invocation notes the versions of the secrets for which it searches. If a later invocation finds
+        // other versions, for example after a rotation, the stack must not be remembered as clean.
         let first_secrets = self.progress.secrets.get_or_insert_with(|| knowledge.secrets.versions.clone());
         self.progress.has_other_secrets |= *first_secrets != knowledge.secrets.versions;
         if knowledge.has_no_secrets() {
@@ -227,7 +237,7 @@ impl<'s> UnitSearch<'s> {
                 if self.progress.informative.contains(&position) {
                     continue;
                 }
-                if searches_known || !object.known {
+                if must_search_known || !object.known {
                     objects.push(*object);
                 }
             }
@@ -265,15 +275,16 @@ impl<'s> UnitSearch<'s> {
 
         let Matches { findings, with_secrets } =
             find_matches(invocation, &bodies, &own_and_producer_stacks, &self.region, knowledge).await?;
+        // The contents are freed before `remove`, which reads again the objects that it rewrites.
         drop(bodies);
 
         let examined = &mut self.progress.examined;
         examined.add(&findings, run.dry_run);
         examined.warnings.extend(uploads::warnings(invocation, &with_secrets, run.dry_run).await?);
 
-        // An earlier try may have removed secrets and then died, so that this one no longer finds them. They still have
-        // to be reported. So each try saves its findings as `BeforeRemoval` before it removes anything, and the next
-        // one adds them to its own.
+        // An earlier try may have removed secrets and then died. This try no longer finds those secrets, but they still
+        // have to be reported. So each try saves its findings as `BeforeRemoval` before it removes anything, and the
+        // next try adds the saved findings to its own.
         let documents = invocation.runs.documents(run);
         if self.examiner.has_removed_before(&self.part)
             && let Some(earlier) = documents.read_own_part::<BeforeRemoval>(&self.part).await?

@@ -2,7 +2,8 @@
 //! one of them, that is, uses its value directly or through a chain of imports.
 //!
 //! The plan was already checked for this. But since then another stack may have begun to import the value, or a stack
-//! of this run may have kept an old value.
+//! of this run may have kept an old value. For example, `Db` has replaced a table, and `Api` still has the old table's
+//! name. `Db` must not delete the old table then.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::parse_payload;
@@ -42,8 +43,11 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
     }
 }
 
-/// Checks the imports of all stacks. If the plan makes the deletes wait for dependent stacks of the run, also checks that
-/// those stacks have stopped using the resources.
+/// Checks that no stack holds a deleted resource through an import.
+///
+/// A stack of the run may also use the resource without an import, for example through `Fn::GetStackOutput`. If the
+/// plan makes its deletes wait for such stacks (`awaits_dependents`), this also checks that they have stopped using the
+/// resource.
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
@@ -87,8 +91,8 @@ async fn check_output_readers(invocation: &Invocation, run: &Run, key: &RecordKe
     downstream.check(&current_outputs)
 }
 
-/// Refuses the clean-up while a dependent stack of the run still refers to a resource that it would delete. For each such stack,
-/// `prepare` has listed the resources that have to be updated first (the *users*).
+/// Refuses the clean-up while a dependent stack of the run still refers to a resource that the clean-up would delete.
+/// For each dependent stack, the step `prepare` has listed the resources that have to be updated first (the *users*).
 async fn check_dependent_stacks(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
     let users_per_stack = prepared.map(|prepared| prepared.for_stack(&plan.key).users).unwrap_or_default();
@@ -123,13 +127,13 @@ async fn check_imports(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         return Ok(());
     }
 
-    // The scan reads the locks of other tools, because such a tool may be about to record an import. This lets it skip
-    // the locks that the step `prepare` has found to be cdkd's own.
+    // The scan reads the locks of other tools, because such a tool may be about to record an import. `recall_locks`
+    // lets the scan skip the locks that the step `prepare` has found to be cdkd's own.
     documents.recall_locks().await;
     let mut holders = View::new(invocation).dependents(key, &deleted).await?;
     if run.operation == RunOperation::Destroy && !holders.dependents.is_empty() {
-        // A consumer that this run destroys too is normally gone by now. It still exists only if the stacks hold each
-        // other's resources in a cycle. That must not block the destroy, so `take` removes such consumers from
+        // A consumer that this run destroys too is normally gone by now. It still exists only in a cycle, where A holds
+        // a resource of B and B holds one of A. That must not block the destroy, so `take` removes such consumers from
         // `holders`.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         holders.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
@@ -142,8 +146,9 @@ async fn check_imports(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
     Err(error)
 }
 
-/// Adds a hint if a consumer has a resource that it failed to delete. The run has deployed its consumers by now, so
-/// that resource may be the only one with the old value.
+/// Adds a hint if the first holder has a *leftover*: an old resource that it failed to delete. The run has deployed its
+/// consumers by now, so their current resources should have the new values. The leftover may be the only resource that
+/// still has the old value.
 async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, holders: &Dependents) -> Error {
     let Some(first_holder) = holders.dependents.first() else { return error };
     let consumer = root_stack_of(&first_holder.consumer.key);

@@ -26,8 +26,10 @@
 //! | [`Close`] | at the end of the run |
 //! | [`FenceOff`] | before a lock is broken |
 //!
-//! A machine may run another one inside itself, such as [`Hold`] to check the lock. A method named `continue_…` passes on the requests
-//! of the inner machine, and goes on when that has ended. The reply `Written(None)` means that another writer was faster.
+//! A machine may run another one inside itself, such as [`Hold`] to check the lock. `step(now, Vec::new())` starts the
+//! inner machine, which has no replies to handle yet. A method named `continue_…` passes on the requests of the inner
+//! machine, and goes on when the inner machine has ended. The reply `Written(None)` means that another writer was
+//! faster.
 
 use std::time::Duration;
 
@@ -76,9 +78,10 @@ pub struct Lease {
 /// What an invocation knows after it has entered a stack.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entered {
-    /// The journal as the invocation found it, without its own fence.
+    /// The journal as the invocation found it, without its own fence. This shows what earlier invocations have left.
     pub found: Journal,
-    /// The same journal with its own fence.
+    /// The same journal with its own fence. The first fence has the id of the stack, so a checkpoint of the journal has
+    /// to start from this copy.
     pub with_own_fence: Journal,
     /// The number of the next object in the journal.
     pub next: u64,
@@ -175,9 +178,9 @@ impl Enter {
         }
     }
 
-    /// Handles the replies to `read_lock`: the first is the journal, and the rest belongs to the check of the lock. If
-    /// that check has ended successfully, the journal is used. If it needs more requests, such as a renewal of the
-    /// lock, the journal is read again afterwards.
+    /// Handles the replies to `read_lock`. The first reply is the journal, and the rest belongs to the check of the
+    /// lock. If that check has confirmed the lock, this journal is used. If the check needs more requests, such as a
+    /// renewal of the lock, the journal is read again afterwards.
     fn after_lock_read(self, now: Timestamp, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         let journal_reply = replies.next();
@@ -204,8 +207,9 @@ impl Enter {
         self.enter_state(Entering::ReadingJournal, Effect::ReadJournal)
     }
 
-    /// Writes this invocation's fence. If it has to wait for another invocation, the fence ends at once, so that nobody
-    /// waits for this one in turn. `renew_fence` extends it after the wait.
+    /// Writes this invocation's fence. If this invocation has to wait for another one, its fence is written as already
+    /// ended, so that a third invocation does not wait for a waiting one. `renew_fence` extends the fence after the
+    /// wait.
     fn store_fence(self, now: Timestamp, journal: Journal) -> Next<Self> {
         let other_fence_end = journal.busy_until(&self.lease.invocation);
         let busy_until = other_fence_end.filter(|end| *end + CLOCK_SKEW > now);
@@ -224,7 +228,6 @@ impl Enter {
         busy_until: Option<Timestamp>,
     ) -> Next<Self> {
         let next_number = found.next + 1;
-        // The new fence is applied too, because the first fence has the id of the stack, which a checkpoint has to keep.
         let mut journal_with_fence = found.clone();
         journal_with_fence.apply(self.lease.fence_entry(&found, until));
         let entered = Entered {
@@ -247,8 +250,8 @@ impl Enter {
         self.enter_state(Entering::Waiting(entered), Effect::Wait { until: free_at })
     }
 
-    /// Renews the fence after the wait. If others have written to the journal in the meantime, this fails, and the invocation
-    /// begins anew.
+    /// Renews the fence after the wait. If another invocation has written to the journal meanwhile, the number is
+    /// taken. `step` then checks the lock, and stores a new fence.
     fn renew_fence(self, now: Timestamp, entered: Entered) -> Next<Self> {
         let (renewal, until) = self.lease.renew(now);
         let write = Effect::WriteJournal { number: entered.next, entries: vec![renewal] };
@@ -270,8 +273,9 @@ impl Enter {
         self.enter_state(Entering::Leaving(error), Effect::WriteJournal { number, entries })
     }
 
-    /// Checks the lock again after the fence is stored. Before that, other runs may have taken the stack
-    /// over, finished and removed the journal. From now on, others find the fence.
+    /// Checks the lock again after the fence is stored. Between the first check and the fence, another run may have
+    /// taken the stack over, finished, and removed the journal. The fence would then have been stored without any
+    /// conflict. After this check, any run that takes over finds the fence.
     ///
     /// The records are read together with that check. That is safe: if the run still holds the lock, it has held it all
     /// the time, and otherwise the machine fails.
@@ -308,8 +312,9 @@ impl Enter {
             Next::End(Ok(renewed)) => {
                 Next::End(Ok(Entered { has_renewed_lock: entered.has_renewed_lock || renewed, ..entered }))
             }
-            // This invocation removes its last entry, because nobody else would before the next run of the stack. After a wait, that
-            // entry is the renewal. The fence itself may have been removed with its journal, and its number reused by another run.
+            // The lock is lost, and this invocation's entry would stay until the next run of the stack. So the
+            // invocation removes its last entry. After a wait, that entry is the renewal, and the fence before it is
+            // left alone: another run may have removed the journal meanwhile, and reused the number of the fence.
             Next::End(Err(lost)) if lost.code() == Code::LockLostError => self.enter_state(
                 Entering::Leaving(lost),
                 Effect::RemoveJournalObject { number: entered.next - 1 },
@@ -472,9 +477,11 @@ impl Append {
                 Next::Go(Self { state: Appending::ReadingLock(hold), ..self }, effects)
             }
             Next::End(Err(error)) => Next::failed(error),
-            // The run still holds the lock. So the other writer is a later invocation of this run, or one of a former
-            // lock owner, which checked the lock just before the lock changed hands and will check it again. The next
-            // try stores a new fence and waits for that writer.
+            // The run still holds the lock, so the other writer is one of two:
+            // - A later invocation of this run.
+            // - An invocation of the run that had the lock before. It checked the lock just before the lock changed
+            //   hands, and will stop at its second check.
+            // Either way, the next try stores a new fence and waits for that writer.
             Next::End(Ok(_)) => Next::failed(earlier_invocation_alive(format!(
                 "two invocations of cdkd's Lambda function were working on {} at once, so this one \
                  stopped",
@@ -584,10 +591,12 @@ impl Machine for FenceOff {
     }
 }
 
-/// The machine for the first invocation of a run in a stack. It enters the stack under the lock that was just
-/// taken and reads the record (requirement L7). If anyone worked there before, it applies the changes of the journal
-/// and writes the record, even if nothing has changed: a write that an earlier invocation has sent then
-/// fails, because the `ETag` is another one.
+/// The machine for the first invocation of a run in a stack. It enters the stack under the lock that was just taken,
+/// and reads the record (requirement L7).
+///
+/// An earlier invocation may have worked on the stack, and its last write of the record may still be on its way. The
+/// machine then applies the changes of the journal and writes the record, even if nothing has changed. That gives the
+/// record a new `ETag`, so the late write fails.
 ///
 /// Fails as [`Enter`] does, and with `StateConflict` if another writer ignores the lock.
 #[derive(Clone, Debug, PartialEq)]
@@ -639,8 +648,8 @@ impl TakeOver {
         self.enter_state(TakingOver::ReadingRecords(entered), read)
     }
 
-    /// Writes the records again if anybody may have worked on the stack before. Their new `ETag`s make a late write of
-    /// that invocation fail. Otherwise the machine is done.
+    /// Writes the records again if the stack was already locked or had a journal. Otherwise no earlier invocation can
+    /// have a write on its way, and the machine is done.
     fn rewrite_if_needed(self, entered: Entered) -> Next<Self> {
         if self.had_earlier_owner || entered.has_found_journal() {
             self.enter_state(TakingOver::Rewriting(entered), Effect::RewriteRecords)
@@ -675,8 +684,8 @@ impl Machine for TakeOver {
             },
             TakingOver::Rewriting(entered) => match only(replies) {
                 Reply::Done => Next::End(Ok(entered)),
-                // The last write of a dead invocation has just arrived, and no other follows. So the record
-                // is read again.
+                // The late write of a dead invocation has arrived before the rewrite. That invocation sends no further
+                // write, so the records are read and rewritten once more.
                 Reply::Failed(error)
                     if error.code() == Code::StateConflict && self.rewrites < MAX_WRITE_TRIES =>
                 {

@@ -9,8 +9,12 @@
 //! `on_request_ended`, `collect_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
 //! earlier tries of the same request, so it begins with 0.
 //!
-//! `intent.then` has the changes of the record for a success, and `intent.otherwise` those for a failure that may have changed something.
-//! `intent.part` is empty unless the call is for one part of a resource, such as one inline policy of an `AWS::IAM::Policy`.
+//! `intent.then` has the changes of the record for a success, and `intent.otherwise` the changes for a failure that may
+//! have changed something. `intent.part` is empty unless the call is for one part of a resource, such as one inline
+//! policy of an `AWS::IAM::Policy`.
+//!
+//! Other resources may use a resource *early*, while AWS is still creating it. To find out when they can,
+//! `read_early_or_pause` reads the resource between two polls, and `on_early_model` puts it on record.
 
 use std::time::Duration;
 
@@ -56,12 +60,13 @@ pub enum Carried {
     Done,
     /// The invocation has run out of time. The next one resumes the call.
     Unfinished,
-    /// A recovered call has not arrived, or cdkd cannot tell that it has finished its work. Its step is planned again.
+    /// A recovered call has not arrived, or cdkd cannot tell that it has finished its work. For example, the resource
+    /// of a recovered delete still exists. The step of the call is planned again.
     NotSent,
     /// The call failed, and the journal says so.
     Failed(Error),
-    /// The create failed, but its resource is recorded, because other resources may use it or it could not be deleted. The call is
-    /// not retried.
+    /// The create failed, but its resource stays in the record. Either the resource was used early, so other resources
+    /// may depend on it, or its delete has failed too. The call is not retried.
     FailedOnRecord(Error),
 }
 
@@ -73,7 +78,8 @@ pub struct Carry {
     /// Whether this try has put the resource on record while AWS was still creating it, so that dependent resources
     /// could start early (requirement P30).
     is_on_record: bool,
-    /// Whether the call was sent without a response. A refusal then does not prove that nothing has happened.
+    /// Whether the call may have been sent before without getting a response, as after a timeout. If AWS then refuses a
+    /// repeat, the first request may still have changed something.
     may_have_arrived: bool,
     /// Whether a create ends as soon as other resources can use its resource (`Usable`), or only when AWS has finished it (`Settled`).
     wait: Wait,
@@ -268,8 +274,8 @@ impl Machine for Carry {
             {
                 self.on_accepted(progress)
             }
-            // A delete that has ended may be that of an earlier resource with the same name. Only the
-            // resource itself can tell.
+            // No delete is in progress. If the search has found a finished delete, that proves nothing: it may have
+            // deleted an earlier resource with the same name. So the resource itself is read.
             (CarryState::FindingDelete { .. }, Reply::Found(Ok(_))) => self.check_existence(0),
             (CarryState::FindingDelete { tries }, Reply::Found(Err(refused))) => {
                 self.on_find_refused(now, *refused, tries)
@@ -321,10 +327,13 @@ impl Carry {
     /// If the call may have arrived, and the error may pass, it is sent again with the same client token. Otherwise
     /// this try fails, even if it was only throttled, and `Call` decides about a retry with a new token.
     fn send_again_or_fail(mut self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
-        // A call whose outcome is `unknown` may have arrived, unless it was throttled.
+        // `unknown` means that the error does not say whether AWS has carried the call out. A throttled call was
+        // certainly not carried out.
         self.may_have_arrived |= refused.unknown && !refused.throttled;
 
-        // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
+        // For example, a create has timed out, and its repeat is denied. The first request may have created the
+        // resource, and only a repeat with the same client token can find that out. So a denial is tried again too, a
+        // few times.
         let is_denial_to_retry = refused.code.contains("AccessDenied") && tries < MAX_RETRIES_IF_DENIED;
         let is_worth_retrying = refused.is_retryable() || is_denial_to_retry;
         let sends_again = self.may_have_arrived && is_worth_retrying;
@@ -438,7 +447,8 @@ impl Carry {
             }
             request.poll_pause = directed_poll_pause(now, progress.retry_after);
         } else {
-            // `RetryAfter` estimates when the resource is complete. It may be usable sooner.
+            // Cloud Control's `RetryAfter` estimates when the resource is complete. A resource that can be used early
+            // may be usable before then, so its polls ignore the estimate.
             let estimated_completion = if self.may_be_used_early() { None } else { progress.retry_after };
             request.poll_pause = longer_poll_pause(now, request.poll_pause, estimated_completion);
         }
@@ -479,7 +489,8 @@ impl Carry {
     }
 
     /// Decides the outcome of an open create or delete from a read of its resource. `model` is `None` if the resource
-    /// does not exist. A create has succeeded only if the resource has its mark.
+    /// does not exist. A create has succeeded only if the resource has its mark. A resource without the mark may belong
+    /// to somebody else, so the outcome is unknown then.
     fn decide_from_model(self, model: Option<&Value>) -> Next<Self> {
         let identifier = self.target_identifier();
         match (self.intent.operation, model) {
@@ -503,7 +514,8 @@ impl Carry {
         if self.is_on_record || !creates_whole_resource {
             return false;
         }
-        if !then.iter().all(puts_first_generation) {
+        let is_first_resource_of_logical_id = then.iter().all(puts_first_generation);
+        if !is_first_resource_of_logical_id {
             return false;
         }
         // A Lambda function in a VPC may have to be deleted and created again if its role is new, and would then lose
@@ -531,7 +543,8 @@ impl Carry {
         self.enter_state(CarryState::PuttingOnRecord(request), Effect::Append(entries))
     }
 
-    /// Returns the changes that record a resource which AWS is still creating, or `None` if its model lacks the mark of this create.
+    /// Returns the changes that record a resource which AWS is still creating. Returns `None` if the type has no
+    /// schema, the identifier is not known yet, or the model lacks the mark of this create.
     fn changes_for_early_use(&self, request: &AcceptedRequest, model: &Value) -> Option<Vec<Change>> {
         let schema = schema::lookup(&self.intent.type_name)?;
         let identifier = request.identifier.as_ref()?;
@@ -542,7 +555,8 @@ impl Carry {
         let mut changes = changes_of_success(&self.intent, identifier, Some(&attributes(&schema, model)));
         for state in put_states(&mut changes) {
             if self.wait == Wait::Usable {
-                // The call ends now, and a scheduled job goes on polling the request.
+                // The deploy need not wait until AWS has finished. With the request token, a scheduled job can find out
+                // how the create ends.
                 state.set_stabilizing(Some(&request.request_token));
             } else {
                 // This call goes on polling.
@@ -584,7 +598,8 @@ impl Carry {
             return self.succeed(&identifier, Some(&Map::new()));
         };
 
-        // After an update of some types, the model in the response may still have the old attributes.
+        // The response to an update may still have old attributes, such as the earlier `LatestVersionNumber` of a
+        // launch template.
         if self.intent.operation == Operation::Update && stack_plan::needs_read_after_update(type_name) {
             return self.read_model(identifier, 0);
         }
@@ -635,7 +650,9 @@ impl Carry {
         self.enter_state(CarryState::CheckingExistence { tries }, read)
     }
 
-    /// Handles a failed read of the resource of an open call. If the resource cannot be read at all, only a delete is safe to send again.
+    /// Handles a failed read of the resource of an open call. If the resource cannot be read at all, a delete is
+    /// planned again, because a second delete does no harm. A second create could make a second resource, so the
+    /// outcome of a create is reported as unknown.
     fn on_check_refused(self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
         if refused.is_retryable() {
             if self.may_repeat_read(now, tries) {
@@ -703,7 +720,7 @@ impl Carry {
     /// Ends a recovered call that has had no effect, or perhaps not all of it, so that its step is planned again.
     fn end_as_not_sent(self) -> Next<Self> {
         let outcome = Outcome::Failed { code: "NotSent".to_owned(), message: String::new() };
-        // The changes for a failure apply, because a delete may have begun, and failed halfway.
+        // A delete may have begun and failed halfway. So the record gets the changes for a failure.
         let changes = self.intent.otherwise.clone();
         self.end(Carried::NotSent, outcome, changes)
     }
@@ -781,7 +798,8 @@ impl Carry {
         let error =
             failed_call(&self.budget.key, *operation, address, type_name, failure.code, failure.message);
 
-        // The handler has reported a new physical id. Nothing proves that it has created that resource, so the resource is not deleted.
+        // The handler of a custom resource may fail an update, and still report a new physical id. Nothing proves that
+        // the handler has created a resource with that id. So cdkd does not delete it, and only tells the user.
         let updates_custom_resource = *operation == Operation::Update && schema::is_custom(type_name);
         if updates_custom_resource
             && let Some(new_physical_id) = failure.reported_id
@@ -799,9 +817,8 @@ impl Carry {
 
     /// Ends after a failure has been stored, and after the try to delete its leftover if it has one.
     fn end_with_failure(&self, error: Error, reply: &Reply) -> Next<Self> {
-        // `Effect::Discard` replies with `false` if the delete of the leftover has failed. The create is then not tried
-        // again.
-        if self.is_on_record || *reply == Reply::Discarded(false) {
+        let could_not_delete_leftover = *reply == Reply::Discarded(false);
+        if self.is_on_record || could_not_delete_leftover {
             Next::End(Ok(Carried::FailedOnRecord(error)))
         } else {
             Next::End(Ok(Carried::Failed(error)))

@@ -60,7 +60,8 @@ impl RetryPolicy {
 const THROTTLING: RetryPolicy = RetryPolicy::in_seconds(600, 2);
 /// A role or policy of this run is not visible everywhere yet (requirement P9).
 const IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(120, 1);
-/// Most roles are visible within this time. Until then, a few calls are repeated [more often](permission_interval).
+/// Most roles are visible within this time. Until then, the pause is that of `permission_interval`, which is shorter if
+/// only a few calls are waiting.
 const USUAL_IAM_PROPAGATION: Duration = Duration::from_secs(15);
 /// A role or policy from outside this run is not visible yet. The timeout is short, because the call may simply be wrong.
 const FOREIGN_IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(15, 1);
@@ -68,8 +69,8 @@ const FOREIGN_IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(15, 1);
 const RESOURCE_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(60, 1);
 /// Others change the same function or API (requirement P17).
 const CONFLICT: RetryPolicy = RetryPolicy::in_seconds(240, 5);
-/// The longest pause before `Request::busy_until`, while the service may still be working on a request that cdkd
-/// stopped waiting for. That may take hours, and each try adds to the journal.
+/// The longest pause between tries while the service may still be working on a request that cdkd stopped waiting for
+/// (`Request::busy_until`). That may take hours, and each try adds to the journal, so the pause is long.
 const GIVEN_UP_REQUEST_INTERVAL: Duration = Duration::from_secs(20);
 /// Lambda is reactivating the handler of a custom resource. The timeout restarts with each invocation of cdkd, so it must be shorter
 /// than an invocation.
@@ -77,10 +78,11 @@ const REACTIVATION: RetryPolicy = RetryPolicy::in_seconds(180, 5);
 /// The pause before a delete is repeated whose resource is still in use.
 const IN_USE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Returns the pause between tries when `waiting_calls` calls of one resource type are waiting for new permissions to propagate.
+/// Returns the pause between tries when `waiting_calls` calls of one resource type are waiting for new permissions to
+/// propagate.
 ///
-/// The pause grows with their number, so that together they stay far below the 15 changes a second that Lambda accepts. That holds
-/// until the pause reaches its maximum.
+/// One call waits 200 ms, and five or more wait a second. Up to five calls thus make five tries a second together, far
+/// below the 15 changes a second that Lambda accepts.
 pub(crate) fn permission_interval(waiting_calls: usize) -> Duration {
     const FOR_EACH_CALL: Duration = Duration::from_millis(200);
     let waiting_calls = u32::try_from(waiting_calls).unwrap_or(u32::MAX).max(1);
@@ -126,7 +128,8 @@ pub struct Request {
     pub permission_interval: Duration,
     /// Whether the resource uses another one that this run has created (requirement P29).
     pub has_new_dependencies: bool,
-    /// Until when a conflict is always retried, because the service may still be working on a request that cdkd stopped waiting for.
+    /// Until when a conflict is always retried. For example, a run was cancelled while AWS was creating a resource. AWS
+    /// goes on with that create, and refuses the delete of the resource as a conflict until the create has ended.
     pub busy_until: Option<Timestamp>,
     /// What the create of a resource waits for. With `Usable`, AWS may still work on it when the call ends
     /// (requirement P31).
@@ -251,8 +254,8 @@ impl Call {
                 state.set_token(mark);
             }
 
-            // The mark is added to the tags unless the provider is *opaque*: the handler of a custom resource, or a
-            // CloudFormation stack for this one resource. The name of such a stack proves the same, and the next update
+            // An *opaque* provider gets no tags: it is the handler of a custom resource, or a CloudFormation stack for
+            // this one resource. The name of such a stack already proves who created the resource, and the next update
             // of its template would drop the tags.
             if !request.provider.is_opaque() {
                 body = stack_plan::mark(&schema, body, stack, &request.address, mark);
@@ -313,7 +316,8 @@ impl Call {
 
     /// Returns how long to wait before the next try, or `None` if the failure is final. Each reason for a retry has its own limit.
     fn pause_before_retry(&self, now: Timestamp, error: &Error) -> Option<Duration> {
-        // If the resource itself is gone, it does not help to wait for what it depends on.
+        // `NotFound` may mean that a new dependency is not visible yet, which is worth a wait. But if the message names
+        // the updated resource itself, that resource is gone, and waiting does not help.
         let is_gone = self.is_updated_resource_gone(error);
         let call = FailedCall {
             is_delete: self.request.operation == Operation::Delete,
@@ -404,8 +408,9 @@ impl Machine for Call {
 }
 
 /// The machine that finds out the outcome of a call that an earlier invocation or run left open (requirements P1, P10).
-/// If made with `new`, it succeeds even if that call failed, because the step of the call then tries again. If made
-/// with `within_same_run`, it passes a final failure on.
+///
+/// `new` is for a call of an earlier run. The machine then succeeds even if that call has failed, because this run
+/// plans the step again. `within_same_run` is for a call of this run, whose final failure is passed on.
 ///
 /// Fails with `UnknownOutcome` if the outcome can no longer be found out.
 #[derive(Clone, Debug, PartialEq)]
@@ -423,8 +428,9 @@ impl Recover {
         Self { budget, open, carry: None, is_same_run: false }
     }
 
-    /// Continues a call of the same run, and fails if that call has failed permanently. Otherwise a call that outlasts an
-    /// invocation and then always fails would be repeated forever.
+    /// Continues a call of the same run, and fails if that call has failed permanently. For example, a create may take
+    /// longer than an invocation, and always fail in the end. Only a recovery ever sees that failure. If the recovery
+    /// ignored it, the create would be repeated forever.
     pub(crate) fn within_same_run(budget: TimeBudget, open: Open) -> Self {
         Self { is_same_run: true, ..Self::new(budget, open) }
     }
@@ -439,8 +445,9 @@ impl Recover {
         is_final(error, &self.open.intent, elapsed, may_wait_for_users, &self.budget.acting_role)
     }
 
-    /// Whether a direct call to a service was denied to cdkd's role before the service accepted it. Such a failure is not final,
-    /// because the next try may go through Cloud Control. If that is not possible, the next try fails just as quickly.
+    /// Whether cdkd has called the service's own API, and its role was denied before the service accepted the call.
+    /// Such a failure is not final, because the next try may go through Cloud Control. If it cannot, the next try is
+    /// denied at once, and `Call` reports that.
     fn is_denied_directly(&self, error: &Error) -> bool {
         let code = aws_code(error);
         self.open.intent.provider == Some(ProviderKind::Service)
@@ -457,9 +464,10 @@ fn aws_code(error: &Error) -> &str {
 /// Whether the failure of a recovered call that was sent `elapsed` ago is final. Otherwise the step makes another call.
 /// `may_wait_for_users` says that a delete may still wait until nothing uses its resource.
 ///
-/// This is the counterpart of `Call::pause_before_retry`, which has the `Request`. An intent says neither how many
-/// tries have failed, nor whether permissions or dependencies are new. So both count as new, and most reasons for a
-/// retry hold, for as long as IAM may need to propagate.
+/// This is the counterpart of `Call::pause_before_retry`, but it has only the intent and not the `Request`. An intent
+/// does not say whether permissions or dependencies are new, or how many tries have failed. So the time that IAM may
+/// need to propagate stands in for these facts. Within that time, permissions and dependencies count as new, and a
+/// conflict or an internal failure of AWS is not final.
 fn is_final(
     error: &Error,
     intent: &Intent,

@@ -20,8 +20,9 @@ use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 /// is the identifier of the resource or part, and the attributes. Without `attributes`, the states keep the ones that
 /// they have.
 ///
-/// For a replacement, `intent.then` also schedules the delete of the old resource. That change is dropped if the new
-/// resource has got the same physical id (requirement P8).
+/// For a replacement, `intent.then` also schedules the delete of the old resource (`Change::Later`). The new resource
+/// may turn out to have the same physical id, as when the handler of a custom resource returns the old id. The delete
+/// would then remove the new resource, so it is dropped (requirement P8).
 pub fn changes_of_success(
     intent: &Intent,
     identifier: &PhysicalId,
@@ -73,7 +74,7 @@ fn add_response(
     if let Some(attributes) = attributes {
         state.set_response_data(attributes.clone());
     }
-    // An update keeps the physical id, unless the type is one whose update may replace the resource.
+    // An update keeps the physical id. Only the handler of a custom resource may return another one.
     if intent.operation == Operation::Create || schema::may_replace_on_update(&intent.type_name) {
         state.set_physical_id(&physical_id(state, identifier));
     }
@@ -84,7 +85,8 @@ fn add_response(
 fn add_stack_outputs(state: &mut ResourceState, stack: &PhysicalId, mut outputs: Map<String, Value>) {
     let reference = outputs.shift_remove(single_resource_stack::REFERENCE);
 
-    // The id of an API key is the secret key itself, so the stack does not output it. An update keeps the recorded id.
+    // The id of an `AWS::AppSync::ApiKey` ends with the secret key itself, so the stack does not output it. The state
+    // keeps the id and the attributes that it has.
     let is_id_secret = facts(state.type_name()).identifier.parent_of_credential.is_some();
     if !is_id_secret {
         state.set_physical_id(&reference.as_ref().and_then(Value::as_str).unwrap_or(stack).into());
@@ -100,12 +102,13 @@ pub(super) fn put_states(changes: &mut [Change]) -> impl Iterator<Item = &mut Re
         .filter_map(|change| if let Change::Put { state, .. } = change { Some(state) } else { None })
 }
 
-/// Returns the physical id to record. For a resource of Cloud Control, that is its Cloud Control identifier. For a resource that
-/// cdkd has created with direct API calls, it is what `Ref` returns, such as the URL of a queue.
+/// Returns the physical id to record. For a resource of Cloud Control, that is its Cloud Control identifier. For a
+/// resource that cdkd has created with direct API calls, it is normally what `Ref` returns, such as the URL of a queue.
 fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
     let type_name = state.type_name();
 
-    // For a few types, what `Ref` returns depends on whether a property is set. Such a value may not identify the resource.
+    // For a few types, `Ref` may not identify the resource, so the identifier is recorded. For example, `Ref` of a
+    // security group without a `VpcId` returns its `GroupName`.
     let is_identified_by_ref =
         !schema::is_custom(type_name) && facts(type_name).attributes.reference_without.is_none();
     if state.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_identified_by_ref {
@@ -118,9 +121,9 @@ fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
 /// Returns a pending delete for the resource that a failed create may have left behind. Returns `None` if the call is
 /// no create, if no identifier is known, or if the create has only collided with an existing resource.
 ///
-/// `reported_id` is the identifier in the response. It may only echo the name of somebody else's resource, so the state
-/// of the result has a `Taint`, which says whether it is proven that this create has made the resource (requirement
-/// P2).
+/// `reported_id` is the identifier in the response. It need not be the create's own resource: for example, Cloud
+/// Control may report the name of a bucket that somebody else has created. So the state in the result has a `Taint`,
+/// which says whether it is proven that this create has made the resource (requirement P2).
 pub(crate) fn tainted_resource(
     intent: &Intent,
     reported_id: Option<&PhysicalId>,
@@ -143,9 +146,9 @@ pub(crate) fn tainted_resource(
         _ => ResourceState::new(&intent.type_name, ""),
     };
     if !schema::is_custom(&intent.type_name) {
-        // The state counts as one of Cloud Control, whose physical id is the identifier itself. After a direct call,
-        // the physical id would be what `Ref` returns, and the identifier could not be derived from that without the
-        // attributes, which are unknown.
+        // Only the identifier is known, so the state is recorded as if Cloud Control had created the resource. Its
+        // physical id is then the identifier itself. A state of a direct call has to have what `Ref` returns instead,
+        // and without the attributes cdkd could not get from that back to the identifier.
         state.set_provisioned_by(ProvisionedBy::CloudControl);
     }
     state.set_physical_id(identifier);
@@ -165,16 +168,21 @@ pub(crate) fn tainted_resource(
     Some(PendingDelete::new(&intent.address, state))
 }
 
-/// Whether an id in the response to a failed create proves that this create has made the resource. The exceptions are Cloud Control,
-/// which also reports the id of a duplicate, and a service that could not tell who owns the resource.
+/// Whether an id in the response to a failed create proves that this create has made the resource. It does, except in
+/// two cases:
+///
+/// - The provider is Cloud Control, which also reports the id of an existing resource with the same name.
+/// - A direct call has found an existing resource, and could not tell whose it is (`UNKNOWN_OWNER`).
 fn reports_only_own_ids(intent: &Intent, code: &str) -> bool {
     code != crate::direct_calls::UNKNOWN_OWNER
         && !intent.provider.is_some_and(ProviderKind::refuses_duplicates)
 }
 
-/// Whether the resource has a name that was unused before the call, or that AWS has generated. Either proves that the call has made it.
+/// Whether the resource has a name that was unused before the call, or an id that AWS has generated, such as
+/// `vpc-0a1b2c3d4e`. Either proves that the call has made the resource.
 fn has_new_name(intent: &Intent, identifier: &PhysicalId, state: &ResourceState) -> bool {
-    // An empty `unused_name` matches any identifier: a search by other properties had found no such resource.
+    // `unused_name` is empty if cdkd has searched for the resource by other properties before the call, and found none.
+    // Any identifier is new then, and every identifier contains the empty text.
     if let Some(unused_name) = &intent.unused_name
         && identifier.contains(unused_name.as_str())
     {
@@ -197,9 +205,11 @@ pub(super) fn change_of_unanswered_create(intent: &Intent, code: &str) -> Option
     is_unanswered_create.then(|| Change::UnansweredCreate { address: intent.address.clone() })
 }
 
-/// Returns the changes that record that an update has failed, and may have changed some properties. Without them, a
-/// rollback or a later deploy would not reset these properties. There are none for other operations, for a part, or if
-/// the resource has a CloudFormation stack of its own, which has rolled the update back.
+/// Returns the changes that record that an update has failed, and may have changed some properties. Without this
+/// record, a rollback or a later deploy would not reset these properties.
+///
+/// Returns no changes for a create, a delete, or the update of a part. Nor does it if the resource has a CloudFormation
+/// stack of its own, and that stack has rolled the update back.
 pub(crate) fn changes_of_failed_update(intent: &Intent, code: &str) -> Vec<Change> {
     let is_rolled_back = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
     let updates_whole_resource = intent.operation == Operation::Update && intent.part.is_empty();
