@@ -172,15 +172,18 @@ pub struct Step {
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (requirement E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<ExportName>,
-    /// Whether the step may delete a resource whose values other stacks may use (requirement E48).
+    /// Whether the step may delete a resource whose values other stacks may use, such as a queue whose ARN is in an
+    /// export (requirement E48).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exposed: bool,
-    /// Whether the step retains a resource with data, while the same stage gets an empty resource of that kind. It is also set
-    /// on a resource that switches to such an empty resource of another stack. Only the plan of the whole run knows this.
+    /// Whether the app switches from a resource with data to an empty one. Only the plan of the whole run knows this.
+    ///
+    /// For example, this step retains a table, while another stack of the stage creates a table. If the old table is in
+    /// a stack outside of the run, it has no step. The flag is then set on a resource that stops using it.
     #[serde(skip)]
     pub has_empty_successor: bool,
-    /// If the step creates an empty resource although the logical id has earlier retained one with data, the physical id of that
-    /// one.
+    /// The physical id of a resource with data that the logical id has retained in an earlier deploy, if this step
+    /// creates an empty resource instead of reusing it.
     #[serde(skip)]
     pub leaves_behind: Option<PhysicalId>,
     /// Whether the resource is an instance with a further volume, which EC2 deletes together with it.
@@ -202,7 +205,8 @@ fn stored_policy<'de, D: serde::Deserializer<'de>>(
 pub struct Counts {
     pub create: usize,
     pub adopt: usize,
-    /// The number of resources that get another logical id or stack. Those that change there are counted by that, too.
+    /// The number of resources that get another logical id or stack. A resource that also changes is counted a second
+    /// time, under the operation of its step.
     pub r#move: usize,
     pub update: usize,
     pub replace: usize,
@@ -234,8 +238,8 @@ pub struct Plan {
     pub deletes: Vec<Step>,
     /// The number of resources that stay as they are.
     pub unchanged: usize,
-    /// For each step whose inputs may still change in the deploy, how likely a change of its least stable input is. This is not
-    /// stored.
+    /// For each step that uses values which may still change in the deploy, such as the response of a custom resource,
+    /// the highest likelihood of such a change. This is not stored.
     pub change_likelihoods: BTreeMap<ResourceAddress, ChangeLikelihood>,
     /// What the stack reads from other stacks, with the values.
     pub imports: Imported,
@@ -243,10 +247,12 @@ pub struct Plan {
     pub lookups: LookupResults,
     /// Whether outputs or exports differ from those on record and have to be published.
     pub publishes: bool,
-    /// The paths of the templates that the stored revision of the stack has already. There are none if that revision is lost.
+    /// The paths of the stacks whose templates the stored revision has already. The list is empty if that revision is
+    /// lost.
     pub stored_templates: Vec<StackPath>,
-    /// The values of exports that a consumer uses without knowing all resources that they name. They stay in this stack's record
-    /// when the exports change.
+    /// The values of exports whose resources the record of a consumer does not fully name. For example, an earlier
+    /// version of cdkd has deployed the consumer with the ARN of a queue, and has not recorded which queue that is.
+    /// This stack's record keeps such a value when the export changes.
     pub untraced: Vec<UntracedValue>,
     /// The resources that the recorded exports seem to come from, if the record does not say.
     pub inferred: Provenances,
@@ -320,7 +326,8 @@ impl Plan {
         self.unchanged.saturating_sub(only_move.count())
     }
 
-    /// Counts steps by their operations. A step without one has changed nothing.
+    /// Counts steps by the operation that is paired with each. `None` means that the step has changed nothing, so its
+    /// resource counts as unchanged, unless it is counted as moved.
     pub(crate) fn count<'s>(&self, steps: impl Iterator<Item = (&'s Step, Option<Operation>)>) -> Counts {
         let mut counts = Counts {
             unchanged: self.unchanged_in_place(),
@@ -413,17 +420,18 @@ impl Step {
         }
     }
 
-    /// Whether the step may delete its resource before the clean-up, to make room for the replacement. No type with data needs that.
+    /// Whether the step may delete its resource before the clean-up, because the replacement cannot exist beside it. No
+    /// type with data is replaced in that order.
     pub(crate) fn deletes_early(&self) -> bool {
         let Some(old) = &self.before else { return false };
         self.may_remove_resource() && is_deleted_first(self.policy, old, &self.type_name)
     }
 
-    /// Whether the resource from before the step is still recorded: as a resource of `record`, or among the pending deletes
-    /// `waiting`.
-    pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
+    /// Whether the resource from before the step is still recorded, either as a current resource of `record` or among
+    /// its `pending_deletes`.
+    pub(crate) fn is_on_record(&self, record: &Record, pending_deletes: &[PendingDelete]) -> bool {
         let Some(old) = self.as_pending_delete() else { return false };
-        if waiting.iter().any(|pending_delete| pending_delete.is_same_resource(&old)) {
+        if pending_deletes.iter().any(|pending_delete| pending_delete.is_same_resource(&old)) {
             return true;
         }
         record.resource(&old.logical_id).is_some_and(|state| state.is_same_resource(&old.state))
@@ -439,12 +447,13 @@ impl Step {
         })
     }
 
-    /// Whether the step replaces its resource although no property asks for that.
+    /// Whether the step replaces its resource because `--recreate` names it.
     pub fn is_forced(&self) -> bool {
         self.why == [FORCED]
     }
 
-    /// Whether the step deletes, retains or replaces its resource, or may replace it.
+    /// Whether the resource may leave its place in the record: the step deletes, retains or replaces it, or is an
+    /// update that may turn into a replacement and does not refuse that.
     pub fn may_remove_resource(&self) -> bool {
         let may_be_replaced = self.may_replace && !self.refuses_replacement;
         may_be_replaced
@@ -479,7 +488,8 @@ impl Step {
         self.id != self.address
     }
 
-    /// Returns the physical resource that a delete step deletes.
+    /// Returns the resource from before the step in the form of a pending delete, or `None` if there is no such
+    /// resource.
     pub fn as_pending_delete(&self) -> Option<PendingDelete> {
         Some(PendingDelete::new(&self.address, self.before.clone()?))
     }

@@ -50,7 +50,8 @@ impl Taint {
             return Some(*taint);
         }
 
-        // A value that this version cannot read proves nothing.
+        // The field may have a value that this version of cdkd does not know. The resource then counts as tainted, but
+        // the value proves no ownership.
         let is_unreadable = !recorded_taint.is_absent();
         if is_unreadable || has_legacy_taint(state) { Some(Self::Unproven) } else { None }
     }
@@ -62,8 +63,8 @@ impl Taint {
     }
 }
 
-/// Recognizes a tainted resource that an earlier version of cdkd has recorded. Those versions had no field for it, but stored it without
-/// attributes.
+/// Recognizes a tainted resource that an earlier version of cdkd has recorded. Such a version had no field for the
+/// taint, but recorded a tainted resource without attributes.
 fn has_legacy_taint(state: &ResourceState) -> bool {
     let type_name = state.type_name();
     if !state.is_by_cloud_control() || schema::is_expanded(type_name) {
@@ -102,6 +103,7 @@ pub fn is_generated(schema: &TypeSchema, identifier: &PhysicalId, properties: &V
     false
 }
 
+/// Whether a text has a word that looks generated, as `vpc-0a1b2c3d4e` does.
 fn looks_random(text: &str) -> bool {
     // ARNs and URLs are built from names.
     if text.contains([':', '/']) {
@@ -157,9 +159,10 @@ pub(crate) fn can_be_marked(schema: &TypeSchema, properties: &Value) -> bool {
     tagging.on_create && tagging.accepts_marks && is_top_level_property
 }
 
-/// Decides who owns a resource by the tags in its `live` properties. The client token in the tag `cdkd:token` proves
-/// `Own`. The name of a stack in a tag can only show that the resource is `Foreign`. Returns `None` if the tags do not
-/// tell, and never `Gone`.
+/// Decides who owns a resource by the tags in its `live` properties. `stack` is the stack whose record has `state`.
+///
+/// The client token in the tag `cdkd:token` proves `Own`. The name of a stack in a tag can only show that the resource
+/// is `Foreign`. Returns `None` if the tags do not tell, and never `Gone`.
 pub(crate) fn by_marks(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -173,9 +176,10 @@ pub(crate) fn by_marks(
         return Some(Ownership::Own);
     }
 
-    // A tainted resource comes from a failed create, and a doubtful one may be gone, so another resource may have the
-    // identifier of either. The token has not matched above, so a tag with the name of any stack, even this one, then
-    // shows that the resource was created for something else.
+    // The token has not matched. Usually a tag with this stack's name is still no sign of another owner. But the
+    // identifier of a tainted resource may name an older one, as when a create has failed because the table `orders`
+    // existed. And a doubtful resource may be gone, and its name taken since. In both cases, a tag with the name of any
+    // stack, even this one, shows that the resource was created for something else.
     let may_be_other_resource = taint.is_some() || state.is_doubtful();
 
     if let Some(owner) = stack_plan::tag(schema, live, "cdkd:stack") {
@@ -195,8 +199,11 @@ pub(crate) fn by_marks(
     None
 }
 
-/// Whether there is proof, beyond an equal name, that the resource in AWS is the recorded one. `live` is null if cdkd cannot read
-/// the resource. `stack_id` is the `AWS::StackId`, which a stack keeps when cdkd adopts it from CloudFormation.
+/// Whether there is proof that the resource in AWS is the recorded one. An equal name is no proof, because somebody may
+/// have deleted the resource and created another under its name.
+///
+/// `live` is null if cdkd cannot read the resource. `stack_id` is the `AWS::StackId`, which a stack keeps when cdkd
+/// adopts it from CloudFormation.
 pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &str) -> bool {
     let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let has_tag = |key: &str, value: &str| stack_plan::tag(&schema, live, key) == Some(value);
@@ -214,8 +221,8 @@ pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &s
         return true;
     }
 
-    // `stack` is set if CloudFormation manages the resource for cdkd. No schema describes such a physical id, so only
-    // its last segment is judged.
+    // `state.stack()` is set if CloudFormation manages the resource for cdkd. No schema describes such a physical id.
+    // It counts as proof if its last segment, as of an ARN, looks random and does not come from a property.
     if state.stack().is_some() {
         let id = state.id().rsplit([':', '/']).next().unwrap_or_default();
         return looks_random(id) && !repeats_property(&id.to_lowercase(), state.properties());

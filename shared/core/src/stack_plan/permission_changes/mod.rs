@@ -29,9 +29,12 @@ use crate::state::Record;
 
 /// Returns each permission that the plan widens.
 ///
-/// `denying` has the result of [`denying()`], which tells whether an identity loses a `Deny` when it loses a managed
-/// policy or leaves a group. `at_worst` has the properties of each resource whose inputs may change during the deploy,
-/// with these inputs as unknown values. Any other resource is compared by the desired properties of its step.
+/// `denying` has the result of [`denying()`]. It tells whether an identity loses a `Deny` when it loses a managed
+/// policy or leaves a group.
+///
+/// A value may still change during the deploy, such as the response of a custom resource that a policy uses. `at_worst`
+/// has the properties of such resources, with these values as unknown. Any other resource is compared by the desired
+/// properties of its step.
 pub(crate) fn widened(
     plan: &Plan,
     denying: &BTreeSet<String>,
@@ -67,7 +70,8 @@ pub(crate) fn widened(
     permissions
 }
 
-/// Pairs each new policy with a deleted one that had the same holders, so that a renamed construct shows only what it changes.
+/// Pairs each new policy with a deleted policy that had the same type and holders. For example, renaming a construct
+/// deletes its policy and creates another. The plan then shows only the statements that differ, and not all as new.
 fn predecessors_of_new_policies<'p>(
     plan: &'p Plan,
     at_worst: &BTreeMap<ResourceAddress, Value>,
@@ -95,9 +99,9 @@ fn managed_policies_of_deleted_holders(plan: &Plan) -> Vec<&Value> {
     holders.flat_map(|holder| list(&holder.properties()["ManagedPolicyArns"])).collect()
 }
 
-/// Whether a managed policy is deleted together with an identity that lists it. The caller skips such a step, because a
-/// `Deny` for a deleted identity no longer matters. If another identity loses the policy and stays, the step of that
-/// identity shows it.
+/// Whether a managed policy is deleted together with an identity that lists it in `ManagedPolicyArns`. The caller skips
+/// such a step, because a `Deny` for a deleted role no longer matters. If a second role loses the policy and stays, the
+/// step of that role shows the loss.
 fn is_deleted_with_holder(step: &Step, models: &Models<'_>, policies_of_deleted_holders: &[&Value]) -> bool {
     let stays = !models.after.is_null();
     if stays {
@@ -112,7 +116,8 @@ fn is_deleted_with_holder(step: &Step, models: &Models<'_>, policies_of_deleted_
     policies_of_deleted_holders.iter().any(|listed| listed.as_str() == arn)
 }
 
-/// Returns the deletes or the replacements after which a possible holder no longer exists in AWS.
+/// Returns the steps with this `operation`, a delete or a replacement, that remove a possible holder from AWS. A step
+/// that retains its resource is left out.
 fn removed_holders(plan: &Plan, operation: Operation) -> impl Iterator<Item = &Step> {
     plan.steps()
         .filter(move |step| step.operation == operation && can_be_holder(&step.type_name) && !step.retains())
@@ -122,8 +127,9 @@ fn ids_of_removed_holders(plan: &Plan, operation: Operation) -> BTreeSet<&str> {
     removed_holders(plan, operation).filter_map(|step| step.identifier.as_deref()).collect()
 }
 
-/// Whether a resource of this type can be the holder of a policy. Policies, attachments and custom resources may have
-/// the physical id of a holder, and must not be taken for it.
+/// Whether a resource of this type can be the holder of a policy. Holders are recognized by their physical ids, and a
+/// policy, an attachment or a custom resource may have the same id as a holder. For example, the id of a bucket policy
+/// may be the name of its bucket.
 fn can_be_holder(type_name: &ResourceType) -> bool {
     !is_policy(type_name) && !facts(type_name).identity.is_attachment && !is_custom(type_name)
 }
@@ -155,7 +161,8 @@ struct Others<'p> {
     /// policy.
     denying: &'p BTreeSet<String>,
     /// The addresses of the apply steps that have a trust policy or a list of `Roles`, such as roles and instance
-    /// profiles. A resource that begins to use a new one of them does not count as widening a permission.
+    /// profiles. If a function begins to use such a role that is still to be created, the function widens no
+    /// permission. The plan shows the permissions with the role.
     roles: Vec<&'p str>,
 }
 

@@ -3,7 +3,8 @@
 //! [`Models::widenings`] is the entry point. It covers policy statements, managed policies, roles that a resource begins to use,
 //! public settings and security group rules. The *holders* of a policy are the identities or resources to which it is attached.
 //!
-//! [`Others`] says which holders the same plan deletes or replaces. A *model* is the JSON object with the properties of a resource.
+//! [`Others`] says which holders the same plan deletes or replaces. A *model* is the JSON object with the properties of
+//! a resource. `mod.rs` builds the `Models` of each step, and collects their widenings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,6 +104,7 @@ impl<'v> Policy<'_, 'v> {
 /// A permission that a step widens.
 pub(super) struct Widening<'v> {
     pub change: PermissionChange,
+    /// The whole statement or rule, or the ARN of a policy or a role.
     pub what: Value,
     /// The part of the statement in `what` that its holders gain or lose. `None` stands for all of `what`.
     part: Option<Value>,
@@ -141,8 +143,11 @@ pub(super) struct Models<'v> {
 }
 
 impl<'v> Models<'v> {
-    /// `at_worst` has the properties of the resources whose inputs may still change, with these inputs as unknown values. They
-    /// take precedence over the desired properties of the step.
+    /// Returns the properties before and after a step.
+    ///
+    /// A value may still change during the deploy, such as the response of a custom resource that a policy uses.
+    /// `at_worst` has the properties of such resources, with these values as unknown. They take precedence over the
+    /// desired properties of the step.
     pub fn for_step(step: &'v Step, at_worst: &'v BTreeMap<ResourceAddress, Value>) -> Self {
         let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
         let after = match step.operation {
@@ -161,11 +166,10 @@ impl<'v> Models<'v> {
 
     /// Returns all permissions that the step widens. A delete can only widen one by removing a `Deny`.
     pub fn widenings(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
-        let Others { denying, roles, .. } = others;
         let mut widenings = self.widened_statements(others);
         if !self.after.is_null() {
-            widenings.extend(self.widened_identity(denying));
-            widenings.extend(self.newly_used_roles(roles));
+            widenings.extend(self.widened_identity(others.denying));
+            widenings.extend(self.newly_used_roles(&others.roles));
             widenings.extend(self.widened_grants());
             widenings.extend(self.widened_settings());
             widenings.extend(self.widened_by_type());
@@ -173,8 +177,9 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Returns the holders of a policy. They are the values of all properties except the [`LABEL_PROPERTIES`] and the policy
-    /// documents.
+    /// Returns the holders of a policy, such as the `Roles` of an IAM policy or the `Bucket` of a bucket policy. They
+    /// are the values of all properties except the [`LABEL_PROPERTIES`] and the policy documents. A resource that is no
+    /// policy has no holders.
     pub fn holders(&self, model: &'v Value) -> Vec<Holder<'v>> {
         if !is_policy(self.type_name) {
             return Vec::new();
@@ -224,7 +229,8 @@ impl<'v> Models<'v> {
             }
 
             for deny in old_policy.statements.iter().filter(|statement| denies(statement)) {
-                // If a bucket is replaced, its policy may have the same `Deny` for the new bucket.
+                // A `Deny` is not lost if it passes on to a replacement. For example, a bucket is replaced, and its
+                // policy has the same `Deny` with the ARN of the new bucket, which is not known yet.
                 let is_passed_on = has_successors && new_policy.repeats_for_new_resources(deny);
                 if protects_nothing || is_passed_on {
                     continue;
@@ -233,6 +239,8 @@ impl<'v> Models<'v> {
                 widenings.extend(lost);
             }
 
+            // The statements of a policy may be unknown, as when the whole document is a secret. The plan cannot tell
+            // what such a policy allows, so the policy is reported as a whole.
             if new_policy.statements.is_empty() && self.gains_unreadable_policy(property) {
                 let unreadable_policy = json!({ property: self.after[property] });
                 widenings.push(Widening::new(PermissionChange::Grant, &unreadable_policy));
@@ -281,7 +289,8 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Finds the policies or groups that leave a list, if the record or their names say that they deny something.
+    /// Finds the policies or groups that leave a list, if they may deny something. That is assumed if their id is in
+    /// `denying_ids`, or if their name or ARN contains `Deny`, as `AWSDenyAll` does.
     fn detached_denials(&self, property: &str, denying_ids: &BTreeSet<String>) -> Vec<Widening<'v>> {
         let mut widenings = Vec::new();
         for detached in self.removed(property) {
@@ -311,7 +320,8 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Whether a property names a role with which the resource acts.
+    /// Whether a property names a role with which the resource acts, such as the `Role` of a function or the `Roles` of
+    /// an instance profile. The `Roles` of a policy are its holders instead.
     fn is_role_property(&self, property: &str) -> bool {
         let name = property.to_ascii_lowercase();
         if name == "roles" {
@@ -320,7 +330,7 @@ impl<'v> Models<'v> {
         ["role", "rolearn", "instanceprofile"].iter().any(|ending| name.ends_with(ending))
     }
 
-    /// Compares the properties that give permissions without a policy document.
+    /// Compares the properties that give permissions without a policy document, such as the `Groups` of a user.
     fn widened_grants(&self) -> Vec<Widening<'v>> {
         let Some(granting) = granting_properties(self.type_name) else { return Vec::new() };
 
@@ -341,7 +351,7 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Compares a resource whose properties together describe one permission.
+    /// Compares a resource whose properties together describe one permission, such as an `AWS::EKS::AccessEntry`.
     fn widened_whole_resource(&self) -> Option<Widening<'v>> {
         let mut names = property_names_of_either(self.before, self.after);
         names.retain(|name| !LABEL_PROPERTIES.contains(name));
@@ -365,7 +375,7 @@ impl<'v> Models<'v> {
         !self.added(property).is_empty() || self.after[property].is_null()
     }
 
-    /// Finds the settings that open an existing resource to the public.
+    /// Finds the settings that open an existing resource to the public, such as `AuthType: NONE` of a function URL.
     fn widened_settings(&self) -> Vec<Widening<'v>> {
         if self.before.is_null() {
             return Vec::new();
@@ -379,7 +389,8 @@ impl<'v> Models<'v> {
             let was_open = old_value.as_deref() == Some(open_value);
             let will_be_open = match new_value {
                 Some(value) => value == open_value,
-                // A removed setting counts as open, unless it opens the resource only when it is set to `true`.
+                // A removed setting counts as open, as when a bucket loses `BlockPublicAcls`. The exception is a
+                // setting that opens the resource only when it is `true`, such as `PubliclyAccessible`.
                 None => old_value.is_some() && open_value != "true",
             };
 

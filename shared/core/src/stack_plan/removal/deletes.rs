@@ -32,7 +32,8 @@ pub fn deletes(
     record: &Record,
     is_wanted: impl Fn(&ResourceAddress) -> bool,
 ) -> Result<Vec<Step>> {
-    deletes_except(key, record, is_wanted, &Retained::default())
+    let none_retained = Retained::default();
+    deletes_except(key, record, is_wanted, &none_retained)
 }
 
 /// Like [`deletes`], for what the templates do not have any more. A template can list logical ids in its `Metadata` as *forgotten*.
@@ -45,7 +46,8 @@ pub(crate) fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<St
 
 /// Plans the destroy of a stack, which deletes everything on record except what is retained.
 pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Result<Plan> {
-    let deletes = deletes_except(key, record, |_| false, retained)?;
+    let nothing_is_wanted = |_: &ResourceAddress| false;
+    let deletes = deletes_except(key, record, nothing_is_wanted, retained)?;
     let mut warnings = super::parts::warnings(deletes.iter());
     warnings.extend(record.warnings_of_unanswered_creates());
     Ok(Plan { deletes, warnings, ..Plan::new(key) })
@@ -54,7 +56,7 @@ pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Res
 /// The resources that a run leaves in AWS, whatever their policies.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retained<'r> {
-    /// The logical ids of some of them. They may be in nested stacks.
+    /// The logical ids of single resources to retain. An id matches in the root stack and in every nested stack.
     pub listed: &'r [LogicalId],
     /// Whether all resources stay in AWS.
     pub all: bool,
@@ -96,7 +98,8 @@ pub(crate) fn deletes_except(
         let belongs_to_other_stack = has_moved_away && !must_stay;
 
         let operation = if leaving.in_use_again.contains(id) || belongs_to_other_stack {
-            // The resource only leaves the list of pending deletes.
+            // The stack uses the resource again, or another stack has it now. So it only leaves the list of pending
+            // deletes.
             Operation::Note
         } else if must_stay || !is_deleted_by_policy(state) {
             Operation::Retain
@@ -166,11 +169,13 @@ impl LeavingResources {
         false
     }
 
+    /// Returns the dependencies that decide the order of the deletes.
     fn dependencies(&self, record: &Record) -> Dependencies {
         let mut dependencies =
             nested::steps_waiting_for_deletes(record, &self.by_step_id, ReplacedResources::Included);
 
-        // Leaving out the old resources of replacements may break a cycle.
+        // The old resource of a replacement has the dependencies of an earlier template, which may point the other way
+        // round. Ignoring the dependencies on such resources may break the cycle.
         let has_cycle = dependencies_first(&dependencies).is_err();
         if has_cycle {
             dependencies =
@@ -181,9 +186,11 @@ impl LeavingResources {
         dependencies
     }
 
-    /// Adds dependencies so that the custom resources whose delete has failed before (leftovers) are deleted after the
-    /// other custom resources. The handler of a leftover may delete something that another custom resource has created
-    /// since, and the delete of that other resource would then fail forever.
+    /// Adds dependencies so that leftover custom resources, whose delete has failed before, are deleted after all other
+    /// custom resources.
+    ///
+    /// For example, a leftover and a newer custom resource manage the same object in AWS. If the leftover went first,
+    /// its handler could delete the object, and the delete of the newer resource would then fail forever.
     fn put_custom_leftovers_last(&self, dependencies: &mut Dependencies) {
         let mut leftovers = Vec::new();
         let mut other_custom_resources = Vec::new();
@@ -200,7 +207,8 @@ impl LeavingResources {
         }
 
         for leftover in leftovers {
-            // The leftover cannot wait for what it depends on, because that would be a cycle.
+            // The dependencies of the leftover are deleted after it. It cannot wait for them as well, because that
+            // would be a cycle.
             let needed_by_leftover =
                 reachable([leftover.clone()], |id| dependencies.get(id).cloned().unwrap_or_default());
 
@@ -265,7 +273,7 @@ fn default_policy(type_name: &ResourceType, properties: &Value) -> DeletionPolic
     }
 }
 
-/// With certain properties, such as the source of a read replica, a resource has no final snapshot.
+/// Whether a property rules out a final snapshot, as the source database of a read replica does.
 fn cannot_have_snapshot(type_name: &ResourceType, properties: &Value) -> bool {
     let mut names = facts(type_name).delete.no_snapshot_with.iter();
     names.any(|name| properties.get(name).is_some_and(|value| !value.is_null()))

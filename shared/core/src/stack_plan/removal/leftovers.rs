@@ -35,26 +35,27 @@ use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::{Record, ResourceState};
 use crate::template::DeletionPolicy;
 
-/// The leftovers that a run does not try to delete. Each set has the keys that the function `key` returns.
+/// The leftovers that a run does not try to delete. Each set names its resources by their `resource_key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SparedLeftovers {
-    /// These stay on record for the next deploy.
+    /// The resources that stay on record, for the next deploy to decide on.
     postponed: BTreeSet<String>,
-    /// These leave the record, and stay in AWS.
+    /// The resources that leave the record, and stay in AWS.
     given_up: BTreeSet<String>,
-    /// These are not leftovers, but current resources that the run may replace, and that the leftovers of other stacks
-    /// may use. If the run replaces one, the old resource stays on record, and so does each resource whose delete waits
-    /// for it.
+    /// The current resources that the run may replace, and that a leftover of another stack may use. For example,
+    /// another stack has failed to delete a security group in this stack's VPC. If the run replaces the VPC, the old
+    /// VPC stays on record, and so does each resource whose delete waits for it.
     held: BTreeSet<String>,
 }
 
 impl SparedLeftovers {
-    /// Spares all leftovers among the deletes of a plan, for a run that only reverts drift or gives up leftovers. Those whose
-    /// logical or physical id is in `names` are given up, and the others are postponed.
+    /// Spares all leftovers among the deletes of a plan, for a run that only reverts drift or gives up leftovers. A
+    /// resource is given up if `names` has its logical or physical id. All other leftovers are postponed, and so are
+    /// the deletes that are `stuck`.
     pub fn all(deletes: &[Step], record: &Record, names: &[String]) -> Self {
         let deploy = record.deploy().unwrap_or_default();
-        let stuck = stuck(deletes);
+        let stuck_ids = stuck(deletes);
 
         let mut spared = Self::default();
         for step in deletes.iter().filter(|step| !step.has_moved_away()) {
@@ -65,7 +66,7 @@ impl SparedLeftovers {
 
             if names.iter().any(|name| has_logical_or_physical_id(&step.address, state, name)) {
                 spared.given_up.insert(key_of_step(step));
-            } else if is_leftover || stuck.contains(&step.id) {
+            } else if is_leftover || stuck_ids.contains(&step.id) {
                 spared.postponed.insert(key_of_step(step));
             }
         }
@@ -79,7 +80,8 @@ impl SparedLeftovers {
         spared
     }
 
-    /// Spares the leftovers that are older than what a rollback reverses, and the deletes that wait for them.
+    /// Spares the leftovers from before the deploy to which a rollback returns, and the deletes that wait for them. For
+    /// example, deploy 2 has failed to delete a bucket. A rollback from deploy 3 to deploy 2 leaves that bucket alone.
     pub fn for_rollback(deletes: &[Step], rollback_resources: &RollbackResources) -> Self {
         let older = selected_and_waiting(deletes, |_, state| rollback_resources.is_older_leftover(state));
         let steps = deletes.iter().filter(|step| step.may_remove_resource() && older.contains(&step.id));
@@ -88,12 +90,13 @@ impl SparedLeftovers {
 
     /// Whether a resource is postponed or given up.
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        let key = key(address, state);
+        let key = resource_key(address, state);
         self.postponed.contains(&key) || self.given_up.contains(&key)
     }
 
-    /// Also spares the deletes that [need consent](needs_consent) and are not `allowed`. The deletes that wait for them
-    /// are postponed too, unless they wait for a custom resource.
+    /// Also spares the deletes that [need consent](needs_consent) and lack it. `allowed` has the resources to whose
+    /// loss the user has consented. A delete that waits for a spared delete is postponed too, unless the spared
+    /// resource is a custom resource.
     pub fn add_those_without_consent(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
         self.add_custom_leftovers(plan, record, allowed);
         self.add_other_leftovers(plan, allowed);
@@ -150,8 +153,9 @@ impl SparedLeftovers {
         }
     }
 
-    /// Also spares the resources that leftovers of other stacks may use, and the deletes that wait for them. `held_fingerprints`
-    /// identifies these resources.
+    /// Also spares the resources that leftovers of other stacks may use, and the deletes that wait for them. For
+    /// example, a VPC has to stay while a leftover security group of another stack is in it. `held_fingerprints` has
+    /// the `fingerprint` of each such resource.
     pub fn add_held(&mut self, plan: &Plan, held_fingerprints: &BTreeSet<String>) {
         if held_fingerprints.is_empty() {
             return;
@@ -210,10 +214,11 @@ impl SparedLeftovers {
 }
 
 impl Plan {
-    /// Takes the deletes of some leftovers out of the plan.
+    /// Takes the postponed deletes out of the plan, and retains the leftovers that are given up. The plan keeps
+    /// `spared` for the clean-up.
     pub(crate) fn spare(&mut self, spared: SparedLeftovers) {
-        // An apply step may reuse a postponed resource. A `Note` step remains for it, so that a rollback knows that the run has
-        // not created the resource.
+        // An apply step may reuse a postponed resource, as when the app gets a bucket back whose delete has failed. A
+        // `Note` step remains for that resource, so that a rollback knows that the run has not created it.
         let mut notes = Vec::new();
         for step in &self.deletes {
             if spared.is_postponed(step) && self.may_reuse_resource_of(step) {
@@ -247,7 +252,8 @@ impl Plan {
         !deletes_of_target(state, &self.deletes).any(|target| self.is_delete_allowed(target, allowed))
     }
 
-    /// A delete is allowed if the user has named the resource, or if a create needs the name that a tainted resource has.
+    /// Whether a delete may be repeated. That is so if the user has named the resource, or if a create needs the name
+    /// that a tainted resource has.
     fn is_delete_allowed(&self, delete: &Step, allowed: &[ResourceAddress]) -> bool {
         allowed.contains(&delete.address) || self.needs_name_of_tainted(delete)
     }
@@ -277,8 +283,8 @@ impl Plan {
         false
     }
 
-    /// Whether the stack still has the handler of a custom resource after the plan, or another custom resource with the same
-    /// handler.
+    /// Whether the handler of a custom resource can still be called after the plan. That is assumed if the stack keeps
+    /// the handler itself, or has another custom resource with the same `ServiceToken` that is no leftover.
     pub(crate) fn keeps_handler_of(&self, custom_resource: &ResourceState, record: &Record) -> bool {
         let Some(handler) = custom_resource.properties()["ServiceToken"].as_str() else { return false };
         let uses_handler = |properties: &Value| properties["ServiceToken"] == handler;
@@ -363,9 +369,11 @@ fn may_need_new_resource(step: &Step) -> bool {
     step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
 }
 
-/// Whether the delete of a resource was refused, and another try could lose something. The app may still use a bucket
-/// by its name, and a handler may delete what it has created since under the same name. A custom resource never counts
-/// as stateless. The safeguard is off only in tests.
+/// Whether the delete of a resource has failed, and another try could lose something.
+///
+/// For example, the app may still use a leftover bucket by its name. And the handler of a leftover custom resource may
+/// delete what it has created since under the same name, so a custom resource never counts as stateless. The safeguard
+/// is off only in tests.
 pub fn needs_consent(state: &ResourceState) -> bool {
     state.failed_delete().is_some() && !is_stateless(state.type_name()) && Safeguard::SpareLeftovers.is_on()
 }
@@ -385,14 +393,14 @@ pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &R
     )
 }
 
-/// Returns the `key` of the resource of a step, or an empty text if the step has no recorded resource. The id of the
-/// step cannot be the key, because pending deletes are renumbered during a run.
+/// Returns the `resource_key` of the resource of a step, or an empty text if the step has no recorded resource. The id
+/// of the step cannot be the key, because pending deletes are renumbered during a run.
 fn key_of_step(step: &Step) -> String {
-    step.before.as_ref().map(|state| key(&step.address, state)).unwrap_or_default()
+    step.before.as_ref().map(|state| resource_key(&step.address, state)).unwrap_or_default()
 }
 
 /// Returns a text that identifies a recorded resource throughout a run.
-fn key(address: &ResourceAddress, state: &ResourceState) -> String {
+fn resource_key(address: &ResourceAddress, state: &ResourceState) -> String {
     // A handler may return a new physical id in an update. The old and the new resource then have the same identity, so
     // the key also needs the physical id to tell them apart.
     if is_custom(state.type_name()) {
@@ -406,7 +414,8 @@ pub fn has_logical_or_physical_id(address: &ResourceAddress, state: &ResourceSta
     name == state.id() || name == address.logical_id()
 }
 
-/// Returns the ids of the deletes that have failed before, and of those that wait for them.
+/// Returns the ids of the deletes that have failed before, and of the deletes that wait for them. For example, the
+/// delete of a key waits for the failed delete of the bucket that it encrypts.
 pub fn stuck(deletes: &[Step]) -> BTreeSet<ResourceAddress> {
     selected_and_waiting(deletes, |_, state| state.failed_delete().is_some())
 }

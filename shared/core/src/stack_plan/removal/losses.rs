@@ -20,8 +20,10 @@ pub(crate) fn loses_data(step: &Step) -> bool {
 
 /// Whether a step may retain a stateful resource, while the app gets an empty one in its place.
 pub(crate) fn abandons_data(step: &Step) -> bool {
-    // `has_empty_successor` says that an empty resource elsewhere in the stage takes over. `leaves_behind` names a resource with
-    // data that the logical id has retained in an earlier deploy. Both are set after the step is planned.
+    // Two cases are marked on the step after it is planned:
+    // - `has_empty_successor`: a table is retained, for example, while the same stage gets a new, empty table.
+    // - `leaves_behind`: an earlier deploy has retained the table of this logical id, and the step creates an empty
+    //   one.
     if step.has_empty_successor || step.leaves_behind.is_some() {
         return true;
     }
@@ -31,8 +33,9 @@ pub(crate) fn abandons_data(step: &Step) -> bool {
     let is_stateful = holds_data_of_app(state.type_name()) || step.has_data_volume;
 
     // A step that restores an earlier resource gives the app that resource's data, and not an empty resource.
-    let is_replaced = step.phase == Phase::Apply && step.may_remove_resource() && step.restores.is_none();
-    is_stateful && is_replaced && step.retains()
+    let gets_new_resource =
+        step.phase == Phase::Apply && step.may_remove_resource() && step.restores.is_none();
+    is_stateful && gets_new_resource && step.retains()
 }
 
 /// Whether a resource on record is an instance with a further disk that is deleted with it.
@@ -45,12 +48,15 @@ pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
     resource_types::has_data_volume(state.type_name(), state.properties(), resources_of_stack)
 }
 
-/// Whether the resource of a step has no data itself, but stops using a store of another stack and uses an empty one instead.
+/// Whether the resource of a step has no data itself, but stops using a store of another stack while the stage gets an
+/// empty store. For example, a function is the last user of a table in a stack outside of the run, and switches to a
+/// new table.
 pub(crate) fn gives_up_store(step: &Step) -> bool {
     step.has_empty_successor && !holds_data(&step.type_name)
 }
 
-/// Returns the resource with data that a step replaces because the template gives its logical id another type.
+/// Returns the resource whose data a step loses because the template gives its logical id another type, as when a table
+/// becomes a global table.
 pub(crate) fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;
     let is_retyped = step.operation == Operation::Replace && old.type_name() != step.type_name;
@@ -68,14 +74,16 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
     if let Some(companion) = companion(&step.type_name) {
         return match (step.operation, on_delete(state)) {
             (Operation::Delete, effect) => effect != OnDelete::KeepsData,
-            // If a companion gets another target, its handler deletes the data of the old one. A target that a failed update has
-            // sent is included.
+            // If a companion gets another target, its handler deletes the data of the old target. For example, a bucket
+            // deployment with `RetainOnDelete: false` gets another bucket. The old target is the one that was last sent
+            // to the handler, even if that update has failed.
             (Operation::Update, OnDelete::DeletesData) => {
                 !companion.has_same_target(&state.last_sent().preview(), &step.desired)
             }
             _ => false,
         };
     }
+    // An update of a secret may overwrite its value, as when `GenerateSecretString` changes.
     if overwrites_secret(step).is_some() {
         return true;
     }
@@ -91,7 +99,8 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
     is_stateful && step.may_remove_resource() && !step.retains()
 }
 
-/// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
+/// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected), because the stack
+/// policy of its CloudFormation stack forbade that before the adoption.
 pub(crate) fn breaks_protection(step: &Step) -> bool {
     let Some(state) = &step.before else { return false };
     if step.is_pending_delete() || !state.is_protected() {
@@ -113,7 +122,9 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
     step.may_remove_resource() && !step.retains()
 }
 
-/// Whether a step is an update for which only AWS can tell if it needs a replacement.
+/// Whether a step is an update for which only AWS can tell if it needs a replacement, as for some changes of a
+/// database. The deploy can try such an update with `Step::refuses_replacement`, so that it fails instead of replacing
+/// the resource.
 pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     let Some(before) = step.before.as_ref() else {
         return false;
@@ -121,7 +132,7 @@ pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     if step.operation != Operation::Update || !step.may_replace {
         return false;
     }
-    // The handler of a custom resource decides in place of AWS, and reports a replacement only after it has made it.
+    // The handler of a custom resource reports a replacement only after it has made it. It is then too late to refuse.
     if schema::is_custom(&step.type_name) {
         return false;
     }
@@ -142,8 +153,11 @@ pub fn is_emptying_companion(state: &ResourceState) -> bool {
 /// Whether a step may destroy the data of a resource that has just been moved to another logical id or stack. `record` is the
 /// record from which the step was planned.
 ///
-/// This happens in two ways: the deployed template is from before the move, or a custom resource has stayed behind, and its
-/// handler may empty the moved resource.
+/// This happens in two ways:
+/// - The template is from before the move. For example, a table has got a new logical id, and a deploy of the old app
+///   would delete the table under that id.
+/// - The step deletes a custom resource that names a moved store. For example, a bucket has moved to another stack
+///   without its `autoDeleteObjects` companion, whose delete would empty the bucket.
 pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
     let Some(state) = step.before.as_ref() else {
         return false;
