@@ -10,7 +10,7 @@
 //!
 //! `Engine::dispose` removes a resource from the record, and deletes or retains it in AWS as the given policy says.
 
-use super::{Rollback, RollbackExtent, earlier_delete, is_reused};
+use super::{Rollback, RollbackExtent, is_reused, pending_delete_before_run};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
@@ -44,7 +44,7 @@ impl Rollback<'_> {
                 "deploy a working version of the app. That deploy deletes the added resources if the app \
                  does not need them",
             );
-            return Err(self.add_that_restore_succeeded(error));
+            return Err(self.with_note_of_successful_restore(error));
         }
 
         self.spare_unrestored_and_their_dependencies(&mut deletes);
@@ -53,12 +53,12 @@ impl Rollback<'_> {
             Ok(Worked::Done { .. }) => Ok(End::Done),
             // The only other result of `delete_all` is `Worked::Unfinished`.
             Ok(_) => Ok(End::Unfinished),
-            Err(error) => Err(self.add_that_restore_succeeded(error)),
+            Err(error) => Err(self.with_note_of_successful_restore(error)),
         }
     }
 
-    /// Drops the deletes of the resources that could not be restored, and of their dependencies. Such a resource still
-    /// has its new properties, which may name new resources.
+    /// Drops the deletes of the resources that could not be restored, and of their dependencies. For example, a
+    /// function that could not be restored still sends to a new queue, so the queue has to stay.
     fn spare_unrestored_and_their_dependencies(&self, deletes: &mut Vec<Step>) {
         let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
         let dependencies_of = |address: &ResourceAddress| {
@@ -72,7 +72,7 @@ impl Rollback<'_> {
     }
 
     /// Adds to an error of the clean-up that the earlier resources were restored, if that is true.
-    fn add_that_restore_succeeded(&self, error: Error) -> Error {
+    fn with_note_of_successful_restore(&self, error: Error) -> Error {
         let has_restore_failed = !self.unrestored.borrow().is_empty();
         let are_all_resources_new = self.plan.applies.iter().all(|step| step.before.is_none());
         if has_restore_failed || are_all_resources_new {
@@ -100,7 +100,8 @@ impl Rollback<'_> {
         Ok(deletes)
     }
 
-    /// Returns a temporary record with only what the run has added.
+    /// Returns a temporary record with only what the run has added: the resources of new logical ids, the remains of
+    /// failed creates, and the replacements that `restore` has undone.
     fn record_of_created(&self) -> Record {
         let mut record_of_created = Record::new(&self.plan.key);
         for step in &self.plan.applies {
@@ -146,14 +147,14 @@ impl Rollback<'_> {
         self.plan.steps().filter_map(|step| step.before.as_ref()).any(|old| old.has_same_id(state))
     }
 
-    /// Whether the deletion policy of a new resource, or of its nested stack, retains it. `RetainExceptOnCreate` does not
-    /// keep what a failed deploy has created (requirement P12).
+    /// Whether the deletion policy of a new resource, or of its nested stack, retains it. `RetainExceptOnCreate` does
+    /// not keep what a failed deploy has created (requirement P12).
     fn is_retained(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(address)
     }
 
-    /// Carries out one delete. A permanent failure is recorded, so that the next deploy can continue without the
-    /// resource.
+    /// Carries out one delete. If AWS refuses it, the resource is recorded as a leftover, so that a second refusal does
+    /// not fail the next deploy.
     async fn delete(&self, step: &Step) -> Result<StepEnd> {
         let error = match self.try_delete(step).await {
             Err(error) => error,
@@ -172,7 +173,7 @@ impl Rollback<'_> {
     async fn try_delete(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
         let id = &step.address;
-        self.check_earlier_call(id)?;
+        self.fail_if_rollback_call_failed(id)?;
 
         let Some(_locked) = engine.lock_and_recover(&engine.identities_of(id)).await? else {
             return Ok(StepEnd::Unfinished);
@@ -200,9 +201,9 @@ impl Rollback<'_> {
             return Ok(engine.delete_tainted_if_owned(&recorded).await?.into());
         }
 
-        // The remaining case is a replacement that the rollback has undone. It is marked as tainted, so that a later
-        // create of the same name may delete it if this delete fails. A resource that can hold data gets no such mark,
-        // because it may have received data by now. A later deploy reuses it.
+        // The remaining case is a replacement that the rollback has undone. It is marked as tainted. If this delete
+        // fails, a later create that needs the same name may then delete it. A resource that can hold data, such as a
+        // table, is not marked, because the app may have written to it by now. A later deploy reuses that resource.
         if !holds_data(&step.type_name) {
             // The field `remnant` stores the taint. `Proven` says that cdkd has certainly created the resource.
             recorded.state.change_cdkd_metadata(|fields| fields.remnant.set(Some(Taint::Proven)));
@@ -221,13 +222,14 @@ impl Rollback<'_> {
         let recorded = RecordedResource::live(address, state);
 
         if self.plan.step(address)?.operation == Operation::Adopt {
-            // The run has only imported the resource. All that it has created is the store of the secret attributes.
+            // The run has only imported the resource, so it stays in AWS. Only the Secrets Manager secret in which cdkd
+            // has stored its secret attributes is deleted.
             self.engine.delete_attribute_store(state).await?;
             return Ok(self.engine.change_record(recorded.changes_to_remove()).await?.did(Work::Retain));
         }
 
         // The run has reused a resource that was waiting for its delete. The resource becomes a pending delete again.
-        if let Some(earlier) = earlier_delete(self.plan, address, state) {
+        if let Some(earlier) = pending_delete_before_run(self.plan, address, state) {
             return self.roll_back_reuse(address, earlier, recorded.changes_to_remove()).await;
         }
 
@@ -239,22 +241,28 @@ impl Rollback<'_> {
         }
 
         if self.engine.has_resources_inside(address) {
-            // Some resources in the nested stack stay, and they are found through this resource state.
+            // This is a nested stack, and some of its resources stay. They are found through its state, so the state
+            // stays too.
             return Ok(StepEnd::Unchanged);
         }
 
         let is_retained = self.is_retained(address, state);
 
-        // Some custom resources only delete another resource, such as a log group, when they are deleted themselves. Their handler
-        // is not called, because it does not tell whether that other resource has existed before the run.
+        // The handler of some custom resources deletes another resource, such as a log group, when it gets a `Delete`.
+        // That log group may have existed before the run, and the handler does not tell. So the custom resource leaves
+        // the record without a call.
         if deleted_target(state).is_some() {
             return self.engine.dispose(&recorded, DeletionPolicy::Retain).await;
         }
 
-        // The create of an API deployment has pointed a stage at it. The stage goes back to a deployment that stays, and this one
-        // leaves the record, because no update could give it the stage again.
+        // The create of a retained API deployment has pointed a stage at it. The stage goes back to a deployment that
+        // stays. The retained deployment leaves the record, because only a create gives a deployment its stage, so the
+        // next deploy could not continue with it.
         if is_retained && served_stage(state).is_some() {
-            return_if_unfinished!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
+            let no_returning_deployment = None;
+            return_if_unfinished!(
+                Box::pin(self.engine.hand_stage_over(address, state, no_returning_deployment)).await?
+            );
             return self.engine.dispose(&recorded, DeletionPolicy::Retain).await;
         }
 
@@ -283,8 +291,9 @@ impl Rollback<'_> {
     }
 }
 
-/// Gives a state the dependencies of its step. They order the deletes, because they include what a handler needs
-/// indirectly. A nested stack is exempt, because its step depends on its own contents.
+/// Gives a state the dependencies of its step, which then order the deletes. Unlike the recorded dependencies, they
+/// include what the handler of a custom resource needs indirectly. A nested stack keeps its recorded dependencies,
+/// because its step also depends on the resources inside it.
 fn with_dependencies_of(step: &Step, mut state: ResourceState) -> ResourceState {
     if state.type_name() != NESTED {
         state.set_dependencies(&step.needs);
@@ -292,13 +301,14 @@ fn with_dependencies_of(step: &Step, mut state: ResourceState) -> ResourceState 
     state
 }
 
-/// Returns the state to record for a retained resource. AWS may delete the resource together with its dependencies, so
-/// the state is marked as doubtful, and the next run reads the resource before it plans.
+/// Returns the state to record for a retained resource. AWS may delete the resource together with one of its
+/// dependencies, as it deletes an alias with its function. So a resource that has dependencies and can be read is
+/// marked as doubtful, and the next run reads it before it plans.
 pub(in crate::lifecycle) fn state_of_retained(
     address: &ResourceAddress,
     state: &ResourceState,
 ) -> ResourceState {
-    // The parameters of a nested stack may name anything.
+    // A resource in a nested stack may depend on anything through the parameters of that stack.
     let is_built_on_others = state.depends_on().next().is_some() || address.ancestors().next().is_some();
     let can_be_read = !choose(Subject::Existing(state)).is_opaque() && state.type_name() != NESTED;
 

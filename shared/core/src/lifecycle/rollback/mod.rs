@@ -48,8 +48,8 @@ pub enum RollbackExtent {
     Whole,
     /// Only the first phase, because other stacks have yet to restore too.
     Restore,
-    /// The second phase fails without deleting anything if there is something to delete, because a later stack may
-    /// still use it.
+    /// Both phases, but nothing is deleted, because a later stack was not fully rolled back and may still use the new
+    /// resources. The second phase fails if it has something to delete.
     WithoutDeletes,
 }
 
@@ -57,22 +57,26 @@ pub enum RollbackExtent {
 pub(super) struct Rollback<'r> {
     engine: &'r Engine<'r>,
     plan: &'r Plan,
-    /// If the failed run is itself a rollback to an earlier deploy, the resources of that deploy which it has planned to reuse.
+    /// If the failed run is itself a rollback to an earlier deploy, the resources of that deploy which it has planned
+    /// to reuse.
     earlier_resources: Option<&'r RollbackResources>,
     extent: RollbackExtent,
-    /// The errors of rollback calls that an earlier invocation has begun. `recover_open_calls` stores them, and `check_earlier_call`
-    /// fails the step of the resource with its error, so that the call is not repeated.
+    /// The errors of the rollback's own calls that an earlier invocation has begun, and that have failed.
+    /// `recover_open_calls` stores an error here. `fail_if_rollback_call_failed` later fails the resource's step with
+    /// that error, so that the call is not repeated.
     failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// The errors of the resources that the latest pass of the restore could not bring back.
     unrestored: RefCell<BTreeMap<ResourceAddress, Error>>,
 }
 
-/// Whether a step creates a resource that takes long, and whose end cannot matter to the earlier version.
+/// Whether a step creates a new resource that takes long, such as a database. No earlier resource needs the new
+/// resource, so the restore does not wait for the create.
 pub(super) fn is_slow_create(step: &Step) -> bool {
     step.operation == Operation::Create && stack_plan::typical_seconds(&step.type_name) >= SLOW_CREATE_SECONDS
 }
 
-/// Moves an ordinary failure to `errors`, because a rollback does as much as it can.
+/// Moves an error to `errors` and returns `End::Done`, because a rollback does as much as it can. An error that ends
+/// the invocation is returned instead.
 fn set_failure_aside(end: Result<End>, errors: &mut Vec<Error>) -> Result<End> {
     match end {
         Err(error) if !ends_invocation(&error) => {
@@ -108,8 +112,8 @@ impl<'r> Rollback<'r> {
         engine.stop_waiting().await;
         engine.retry_deletes_while_in_use(&self.plan.applies).await?;
 
-        // The resources on record before and after the recovery of open calls. If one of them is gone later, its name
-        // is free.
+        // This collects the resources on record before and after the recovery of open calls. If one of these resources
+        // has left the record after the deletes, its name may be free for a restore.
         let mut seen_resources = all_recorded(&engine.record());
         let mut errors = Vec::new();
         return_if_unfinished!(Box::pin(self.recover_before_restore(is_resumed)).await?);
@@ -123,14 +127,16 @@ impl<'r> Rollback<'r> {
         return_if_unfinished!(self.recover_open_calls(is_resumed, is_slow_create).await?);
         return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
 
-        // The deletes may have freed a name that a restore needs, so both phases get a second try.
+        // For example, a new resource has taken the name of a deleted resource that the restore has to create again.
+        // The deletes may have freed that name, so both phases get a second try.
         if self.may_have_freed_needed_name(&seen_resources) {
             errors.clear();
             return_if_unfinished!(set_failure_aside(Box::pin(self.restore_all()).await, &mut errors)?);
             return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
         }
 
-        // The delete of a custom resource may have removed a setting that other custom resources share. They write it again.
+        // The delete of a `Custom::S3BucketNotifications` also removes what the others have set on the same bucket. So
+        // these write their settings again.
         return_if_unfinished!(Box::pin(engine.write_shared_settings()).await?);
 
         // AWS may have deleted a retained resource together with its parent.
@@ -149,7 +155,7 @@ impl<'r> Rollback<'r> {
     async fn recover_before_restore(&self, is_resumed: bool) -> Result<End> {
         let engine = self.engine;
         let is_awaited = |step: &Step| !is_slow_create(step);
-        // `giving_up` is on once the invocation has begun to give running calls up, as after a cancellation.
+        // Without a cancellation, no calls are given up, and the rollback simply waits for them.
         if !engine.giving_up.is_on() {
             return self.recover_open_calls(is_resumed, is_awaited).await;
         }
@@ -169,18 +175,20 @@ impl<'r> Rollback<'r> {
 
             let open_calls =
                 Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
-            // After the first pass, another one is of use only if the open calls have changed.
+            // After the first restore, another restore is of use only if the open calls have changed.
             if open_calls != previous_open_calls {
-                // Errors are dropped here. Once all calls have ended, `run` restores everything again, and reports what still fails.
+                // Errors are dropped here. Once all calls have ended, `run` restores everything again, and reports what
+                // still fails.
                 let mut dropped_errors = Vec::new();
-                let restored = Box::pin(self.restore_idle()).await;
+                let restored = Box::pin(self.restore_without_open_calls()).await;
                 return_if_unfinished!(set_failure_aside(restored, &mut dropped_errors)?);
                 previous_open_calls = open_calls;
             }
         }
     }
 
-    /// Whether a restore may have failed because its name was taken, and one of the `seen_resources` has left the record since.
+    /// Whether a restore may have failed because its name was taken, and one of the `seen_resources` has left the
+    /// record since.
     fn may_have_freed_needed_name(&self, seen_resources: &[RecordedResource]) -> bool {
         let has_collision = self
             .unrestored
@@ -190,7 +198,8 @@ impl<'r> Rollback<'r> {
         has_collision && seen_resources.iter().any(|seen| !self.is_still_on_record(seen))
     }
 
-    /// Whether the error of a restore sounds like a taken name, or the logical id has no resource at all.
+    /// Whether a restore may have failed because a name was taken: its error sounds like that, or the logical id has no
+    /// resource, as after a failed attempt to create the old resource again.
     fn may_be_name_collision(&self, address: &ResourceAddress, error: &Error) -> bool {
         let message = error.message().to_lowercase();
         self.engine.resource(address).is_none()
@@ -202,23 +211,22 @@ impl<'r> Rollback<'r> {
         entries.iter().any(|entry| entry.state.is_same_resource(&resource.state))
     }
 
-    /// Recovers the open calls of the selected steps, because their outcomes decide what there is to roll back. The
-    /// recoveries do not depend on each other, and all have the weight 1 in the schedule.
+    /// Recovers the open calls of the selected steps, because their outcomes decide what there is to roll back.
     async fn recover_open_calls(&self, is_resumed: bool, is_selected: fn(&Step) -> bool) -> Result<End> {
         let engine = self.engine;
-        let steps = self
-            .plan
-            .applies
-            .iter()
-            .filter(|step| is_selected(step))
-            .map(|step| (step.id.clone(), Vec::new(), 1));
+        // The recoveries do not depend on each other, and all have the same weight in the schedule.
+        let steps = self.plan.applies.iter().filter(|step| is_selected(step)).map(|step| {
+            let (no_needs, weight) = (Vec::new(), 1);
+            (step.id.clone(), no_needs, weight)
+        });
 
         let recovered = engine.run_steps(OtherSteps::Stop, steps, async |id| {
-            // The failure of a call of the apply is only recorded. The failure of a call of the rollback is kept in
+            // An open call comes from the apply, or from an earlier invocation of this rollback. If a call of the apply
+            // has failed, that is only recorded. If a call of the rollback has failed, its error goes to
             // `failed_calls`, because each invocation would otherwise send that call again.
-            let is_rolling_back = is_resumed && self.has_open_rollback_call(self.plan.step(id)?);
-            match engine.recover_calls(id, is_rolling_back).await {
-                Err(error) if is_rolling_back && !ends_invocation(&error) => {
+            let is_rollback_call = is_resumed && self.has_open_rollback_call(self.plan.step(id)?);
+            match engine.recover_calls(id, is_rollback_call).await {
+                Err(error) if is_rollback_call && !ends_invocation(&error) => {
                     self.failed_calls.borrow_mut().insert(id.to_owned(), error);
                 }
                 end => {
@@ -232,7 +240,7 @@ impl<'r> Rollback<'r> {
     }
 
     /// Fails if an earlier invocation has begun a rollback call for this resource, and that call has failed.
-    fn check_earlier_call(&self, address: &ResourceAddress) -> Result<()> {
+    fn fail_if_rollback_call_failed(&self, address: &ResourceAddress) -> Result<()> {
         match self.failed_calls.borrow_mut().remove(address) {
             Some(error) => Err(error),
             None => Ok(()),
@@ -245,19 +253,20 @@ impl<'r> Rollback<'r> {
         open_calls.iter().any(|call| call.intent.address == step.address && undoes_step(&call.intent, step))
     }
 
-    /// Returns the pending deletes that this run has added for a logical id. The older ones are either among the deletes of the plan,
-    /// or among its `spared_leftovers`, which it does not try to delete.
+    /// Returns the pending deletes that this run has added for a logical id, such as a replaced resource or the remains
+    /// of a failed create. A pending delete from before the run is known to the plan, either as one of its deletes or
+    /// as one of its `spared_leftovers`, which it does not try to delete.
     fn added_deletes(&self, address: &ResourceAddress) -> Vec<RecordedResource> {
         let is_added = |recorded: &RecordedResource| {
             recorded.is_pending
-                && earlier_delete(self.plan, address, &recorded.state).is_none()
+                && pending_delete_before_run(self.plan, address, &recorded.state).is_none()
                 && !self.plan.spared_leftovers.has(address, &recorded.state)
         };
         self.engine.resources_of(address).into_iter().filter(is_added).collect()
     }
 
-    /// Checks whether the resources still exist whose deletes have failed in this run, and warns of retained
-    /// replacements.
+    /// Reads the *doubtful* resources of a logical id, which may be gone (as after a failed delete), and removes the
+    /// missing ones from the record. Also warns of each replacement that the rollback has retained.
     async fn check_doubtful_and_retained(&self, address: &ResourceAddress) -> Result<End> {
         let engine = self.engine;
         let Some(_locked) = engine.lock_and_recover(&engine.identities_of(address)).await? else {
@@ -307,8 +316,9 @@ fn undoes_step(intent: &Intent, step: &Step) -> bool {
     for change in &intent.then {
         let Change::Put { state, .. } = change else { continue };
 
-        // A replacement may have the old properties too, as a new version of a Lambda function has. It belongs to the
-        // next generation, whereas a resource that the rollback creates again keeps its generation.
+        // The old properties alone do not prove an undo: a new Lambda version has the same properties as the version
+        // that it replaces. But a replacement belongs to the next generation, whereas a resource that the rollback
+        // creates again keeps its generation.
         let creates_replacement = is_create && state.generation() != before.generation();
         if state.properties() == before.properties() && !creates_replacement {
             return true;
@@ -323,7 +333,7 @@ fn changed_generator(before: &ResourceState, current: &ResourceState) -> Option<
 }
 
 /// If a resource was a pending delete before the run, returns the state that it had then.
-fn earlier_delete<'p>(
+fn pending_delete_before_run<'p>(
     plan: &'p Plan,
     address: &ResourceAddress,
     state: &ResourceState,
@@ -341,7 +351,7 @@ fn is_reused(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> b
         return true;
     }
 
-    // The token tells a retained resource from a later one of the same name.
+    // A later resource may have the same name as the retained resource. Their tags `cdkd:token` then differ.
     let Some(retained) = plan.reused.get(address) else { return false };
     retained.has_same_id(state) && retained.token() == state.token()
 }

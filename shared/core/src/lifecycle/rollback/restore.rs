@@ -14,11 +14,11 @@
 //! | `Restore` | updated the resource in place | `restore`, which updates it back |
 //! | `UndoReplacement` | replaced it | `roll_back_replacement` |
 //! | `Recreate` | deleted it to make room for a replacement | `recreate` |
-//! | `RestoreRecordOnly` | changed only its recorded state | `restore_state`, which does not call AWS |
+//! | `RestoreRecordOnly` | changed only its recorded state | `restore_record`, which does not call AWS |
 //! | `Delete` | created it | `hand_stage_over` or `roll_back_create`, if it overrides an earlier resource |
 
 use super::clean_up::state_of_retained;
-use super::{Rollback, changed_generator, earlier_delete, is_reused};
+use super::{Rollback, changed_generator, is_reused, pending_delete_before_run};
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::lifecycle::create::Name;
@@ -48,7 +48,7 @@ impl Rollback<'_> {
 
     /// Restores the resources that no open call may change. The rollback calls this while it waits for the calls that
     /// the failed run has begun, and `restore_all` afterwards.
-    pub(super) async fn restore_idle(&self) -> Result<End> {
+    pub(super) async fn restore_without_open_calls(&self) -> Result<End> {
         self.restore_where(|address| self.engine.is_unaffected_by_open_calls(address)).await
     }
 
@@ -56,23 +56,24 @@ impl Rollback<'_> {
     async fn restore_where(&self, is_selected: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
         let engine = self.engine;
         for step in self.plan.applies.iter().filter(|step| is_selected(&step.id)) {
-            // If CloudFormation has replaced a custom resource in an adopted stack, the resource has to leave that stack first, because
-            // CloudFormation no longer knows its old physical id.
+            // If CloudFormation has replaced a custom resource in an adopted stack, the resource has to leave that
+            // stack first, because CloudFormation no longer knows its old physical id.
             return_if_unfinished!(Box::pin(engine.take_out_replacement(step)).await?);
         }
 
         // The failures of an earlier pass are forgotten, because this pass tries again.
         self.unrestored.take();
-        // `to_delete` only lists the resources that the rollback is going to delete. The code for companions and API
-        // stages reads it, so that it hands no stage to such a resource, for example.
+        // `to_delete` only lists the resources that the rollback is going to delete. For example, `hand_stage_over`
+        // looks there, so that it hands no API stage to a deployment that is about to go.
         engine.to_delete.replace(
             self.plan.applies.iter().filter_map(|step| self.created_resource_to_delete(step)).collect(),
         );
 
-        let record_before = self.earlier_states();
+        let record_before = self.record_to_restore();
         let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
         let mut steps = steps::rollback_steps(&record_before, &engine.record(), &ids);
-        // A new resource is deleted in this phase only if it overrides an earlier one.
+        // The clean-up deletes the new resources. This phase deals with a new resource only if it overrides an earlier
+        // resource, as a second policy for the same bucket does.
         steps.retain(|step| match step {
             _ if !is_selected(step.logical_id()) => false,
             RollbackStep::Delete { address, state } => self.overrides_earlier(address, state),
@@ -81,8 +82,8 @@ impl Rollback<'_> {
 
         let needs = steps::needs(&steps, &record_before, &engine.record());
         engine.log.set_planned_steps(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
-        // All steps have the same weight, 1, in the schedule.
-        let schedule = needs.into_iter().map(|(id, needs)| (id, needs, 1));
+        let equal_weight = 1;
+        let schedule = needs.into_iter().map(|(id, needs)| (id, needs, equal_weight));
         let restored = engine.run_steps(OtherSteps::GoOnRegardless, schedule, async |id| {
             let Some(step) = steps.iter().find(|step| step.logical_id() == id) else {
                 return Ok(StepEnd::Unchanged);
@@ -95,7 +96,7 @@ impl Rollback<'_> {
     }
 
     /// Returns the states to which the resources of the plan go back.
-    fn earlier_states(&self) -> Record {
+    fn record_to_restore(&self) -> Record {
         let mut record_before = Record::new(&self.plan.key);
 
         for step in &self.plan.applies {
@@ -119,9 +120,10 @@ impl Rollback<'_> {
         }
         keep_cloudformation_stack(&mut state, &current);
 
-        // An earlier invocation of the rollback may have restored the resource under another id, which has to stay.
-        // Either `recreate` has made it again, with the same generation but another `cdkd:token`. Or its handler has
-        // returned a new id, for which `restore_state` has put the nonce of this run into `undone_by`.
+        // An earlier invocation of the rollback may have restored the resource under another id. That id has to stay:
+        // - `recreate` has created the resource again. It has the same generation, but another tag `cdkd:token`.
+        // - The handler of a custom resource has answered the rollback with a new id. `restore_record` has then put the
+        //   nonce of this run into `undone_by`.
         let is_created_again = current.token() != state.token() && !schema::is_expanded(state.type_name());
         let has_new_id_from_handler = current.cdkd_metadata().undone_by.as_str() == Some(self.nonce());
         if is_created_again || has_new_id_from_handler { current } else { state }
@@ -139,10 +141,11 @@ impl Rollback<'_> {
     async fn carry_out(&self, step: &RollbackStep, record_before: &Record) -> Result<StepEnd> {
         let engine = self.engine;
         let id = step.logical_id();
-        // The step fails if an earlier invocation has begun its call, and that call has failed. A `RestoreRecordOnly` ignores such a failure,
-        // because its resource is as it was before this run, and the call was only to undo a change of an earlier run.
+        // The step fails if an earlier invocation has begun its call, and that call has failed. A `RestoreRecordOnly`
+        // ignores such a failure. Its resource is as it was before this run, so the failed call can only have tried to
+        // undo the failed update of an earlier run.
         if !matches!(step, RollbackStep::RestoreRecordOnly { .. }) {
-            self.check_earlier_call(id)?;
+            self.fail_if_rollback_call_failed(id)?;
         }
 
         let mut identities = engine.identities_of(id);
@@ -154,26 +157,27 @@ impl Rollback<'_> {
 
         let end = match step {
             RollbackStep::Delete { state, .. } if served_stage(state).is_some() => {
-                Box::pin(engine.hand_stage_over(id, state, None)).await?.into()
+                let no_returning_deployment = None;
+                Box::pin(engine.hand_stage_over(id, state, no_returning_deployment)).await?.into()
             }
             RollbackStep::Delete { state, .. } if self.overrides_earlier(id, state) => {
                 self.roll_back_create(id, state).await?
             }
             RollbackStep::Restore { before, .. } => {
-                self.restore(id, &self.with_present_responses(before)).await?
+                self.restore(id, &self.with_current_responses(before)).await?
             }
             RollbackStep::UndoReplacement { before, replacement, .. } => {
                 self.roll_back_replacement(id, before, replacement).await?
             }
-            RollbackStep::RestoreRecordOnly { before, .. } => self.restore_state(id, before).await?.into(),
+            RollbackStep::RestoreRecordOnly { before, .. } => self.restore_record(id, before).await?.into(),
             // The clean-up makes the other deletes, and the code below handles a `Recreate`.
             RollbackStep::Delete { .. } | RollbackStep::Recreate { .. } => StepEnd::Unchanged,
         };
         return_if_unfinished!(end.end());
 
         // If the resource existed before the run and is not on record now, it was deleted to make room for its
-        // replacement. This covers a `Recreate`, and a `Return` whose old resource is gone. A doubtful resource may
-        // have been gone before the run, and is not created again.
+        // replacement. That is so for a `Recreate`, and for an `UndoReplacement` whose old resource is gone. A resource
+        // that was doubtful before the run may have been gone already, and is not created again.
         if let Some(before) = record_before.view(id)
             && !before.is_doubtful()
             && engine.resource(id).is_none()
@@ -183,10 +187,12 @@ impl Rollback<'_> {
         Ok(end)
     }
 
-    /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback. A property refers to such a
-    /// value by the id of the handler's response. A custom resource that was rolled back has a new response, so these
-    /// references are redirected to it.
-    fn with_present_responses(&self, before: &ResourceState) -> ResourceState {
+    /// Returns an earlier state whose secret values come from the current responses of custom resource handlers.
+    ///
+    /// For example, a custom resource returns a password with `NoEcho`, and a database uses it. The database's state
+    /// refers to the password by the id of the handler's response. The rollback of the custom resource has led to a new
+    /// response, so the reference is redirected to that response.
+    fn with_current_responses(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
         let is_unadopted_custom_resource = before.stack().is_some() && schema::is_custom(before.type_name());
 
@@ -194,16 +200,17 @@ impl Rollback<'_> {
         for step in &self.plan.applies {
             let Some(source_before) = &step.before else { continue };
 
+            // Equal properties show that the source is as it was before the run, so its current response applies.
             if let Some(earlier_response) = source_before.response_id()
                 && let Some(source_now) = self.engine.resource(&step.id)
                 && source_now.properties() == source_before.properties()
-                && let Some(present_response) = source_now.response_id()
+                && let Some(current_response) = source_now.response_id()
             {
-                state.redirect_response(earlier_response, present_response);
+                state.redirect_response(earlier_response, current_response);
             }
 
-            // If a custom resource has stayed in its CloudFormation stack, CloudFormation passes it the current
-            // attributes of the others.
+            // The restored resource may itself be a custom resource that has stayed in its CloudFormation stack.
+            // CloudFormation then passes it the current attributes of the source, so its state has to name these.
             if is_unadopted_custom_resource && let Some(source_now) = self.engine.resource(&step.id) {
                 state.update_secret_attribute_references(source_before, &source_now);
             }
@@ -211,8 +218,8 @@ impl Rollback<'_> {
         state
     }
 
-    /// Rolls back the reuse of a pending delete: the resource gets its earlier properties, and waits for its
-    /// delete again.
+    /// Rolls back the reuse of a pending delete: the resource gets its `earlier` properties, and becomes a pending
+    /// delete again. `changes` are stored together with that, and have to take the resource off its logical id.
     pub(super) async fn roll_back_reuse(
         &self,
         address: &ResourceAddress,
@@ -224,8 +231,8 @@ impl Rollback<'_> {
         Ok(self.engine.change_record(changes).await?.did(Work::Restore))
     }
 
-    /// Gives a resource that the run has reused the properties with which it was retained. A shorter retention would otherwise
-    /// go on deleting its data.
+    /// If the run has reused a retained resource, gives it back the properties with which it was retained. For example,
+    /// the run has reused a log group and shortened its retention, which would go on deleting logs.
     pub(super) async fn restore_retained(&self, address: &ResourceAddress) -> Result<End> {
         let Some(current) = self.engine.resource(address) else { return Ok(End::Done) };
         let retained =
@@ -257,13 +264,15 @@ impl Rollback<'_> {
         let is_old_gone = old_pending.is_none() && was_deleted_to_make_room(before, replacement);
         let is_old_overwritten = old_pending.is_none() && !is_old_gone && state::is_same(before, replacement);
         if is_old_overwritten {
-            // The create of the replacement has only overwritten the old resource, so an update undoes it (requirement P8).
+            // Both states stand for the same resource in AWS, as when a create has only overwritten a setting. So an
+            // update undoes the replacement (requirement P8).
             return self.restore(address, before).await;
         }
 
         let changes = match &old_pending {
             Some(old) => {
-                // The state comes from the pending delete, because an update may have failed half way before the replacement.
+                // The state comes from the pending delete, because an update may have failed half way before the
+                // replacement.
                 let state = Target::from_state(address, before)?.state_with_new_policies(&old.state);
                 [old.changes_to_remove(), vec![put(address, state)]].concat()
             }
@@ -299,7 +308,7 @@ impl Rollback<'_> {
         is_old_gone: bool,
         mut changes: Vec<Change>,
     ) -> Result<StepEnd> {
-        if let Some(state_as_pending_delete) = earlier_delete(self.plan, address, replacement) {
+        if let Some(state_as_pending_delete) = pending_delete_before_run(self.plan, address, replacement) {
             return self.roll_back_reuse(address, state_as_pending_delete, changes).await;
         }
 
@@ -322,7 +331,8 @@ impl Rollback<'_> {
         Ok(self.engine.change_record(changes).await?.did(Work::Retain))
     }
 
-    /// Whether one of its two policies keeps a replacement in AWS. They do not apply to a shared resource.
+    /// Whether the `UpdateReplacePolicy` or the `DeletionPolicy` of a replacement keeps it in AWS. The policies do not
+    /// apply to a shared resource, such as a bucket policy that another logical id sets too.
     fn is_replacement_retained(&self, replacement: &RecordedResource) -> bool {
         let policies = [replacement.state.update_replace_policy(), replacement.state.deletion_policy()];
         policies.contains(&Some(DeletionPolicy::Retain))
@@ -330,9 +340,10 @@ impl Rollback<'_> {
             && Safeguard::RetainOnRollback.is_on()
     }
 
-    /// Makes a replacement a pending delete, and stores that together with `changes`. A shared attachment gets its
-    /// earlier content back at once. `is_in_the_way` says that the old resource is gone, and cannot be created again while the
-    /// replacement exists.
+    /// Makes a replacement a pending delete, and stores that together with `changes`. A shared replacement is disposed
+    /// of at once, so that a bucket policy, for example, gets its earlier content back.
+    ///
+    /// `is_in_the_way` says that the old resource is gone, and cannot be created again while the replacement exists.
     async fn discard_replacement(
         &self,
         replacement: RecordedResource,
@@ -341,8 +352,9 @@ impl Rollback<'_> {
     ) -> Result<StepEnd> {
         let is_shared = self.is_shared(&replacement);
         let RecordedResource { address: logical_id, mut state, .. } = replacement;
-        // `Taint::Proven` marks the replacement as a remnant that cdkd has certainly created. A tainted entry does not
-        // count as a user of a shared resource, and `recreate` deletes it before it creates the old resource again.
+        // The replacement is marked as tainted, like the remains of a failed create. `Proven` says that this stack has
+        // certainly created it. A shared replacement then no longer counts as a user of its physical resource. And a
+        // replacement that is in the way is deleted by `recreate`.
         if is_shared || is_in_the_way {
             Taint::Proven.record_in(&mut state);
         }
@@ -366,7 +378,7 @@ impl Rollback<'_> {
     /// Updates a resource to what its state said before the run.
     async fn restore(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
         let Some(current) = self.engine.resource(address) else { return Ok(StepEnd::Unchanged) };
-        let before = &with_present_generator(before, &current);
+        let before = &with_current_generator(before, &current);
         // A nested stack needs no update, only its earlier state. Its resources have been rolled back by now, so its
         // outputs are what they were.
         if before.type_name() != NESTED {
@@ -377,7 +389,7 @@ impl Rollback<'_> {
             };
             return_if_unfinished!(self.engine.update(&Target::from_state(address, before)?, &current).await?);
         }
-        self.restore_state(address, before).await?;
+        self.restore_record(address, before).await?;
 
         if let Some(current) =
             self.engine.resource(address).filter(|current| schema::is_custom(current.type_name()))
@@ -389,7 +401,7 @@ impl Rollback<'_> {
 
     /// Writes the state from before the run to the record. Values that AWS decides, such as the attributes, stay as
     /// they are now.
-    async fn restore_state(&self, address: &ResourceAddress, before: &ResourceState) -> Result<End> {
+    async fn restore_record(&self, address: &ResourceAddress, before: &ResourceState) -> Result<End> {
         let mut state = before.clone();
         if let Some(current) = self.engine.resource(address).filter(|current| current.type_name() != NESTED) {
             if !current.may_deviate() {
@@ -432,7 +444,9 @@ impl Rollback<'_> {
         );
         engine.log.warn(address, warning);
         let name = before.generated_name().map(Name::Former);
-        Ok(engine.create(&target, state, name, Vec::new()).await?.did(Work::Restore))
+        // The replacement has left the logical id already, so the create changes nothing else in the record.
+        let no_further_changes = Vec::new();
+        Ok(engine.create(&target, state, name, no_further_changes).await?.did(Work::Restore))
     }
 
     /// Warns if the handler of a custom resource has answered the rollback with new values, and names the resources
@@ -511,7 +525,8 @@ fn keep_current_metadata(state: &mut ResourceState, current: &ResourceState) {
         metadata.residue.clone_from(&current.cdkd_metadata().residue);
         metadata.attribute_store.clone_from(&current.cdkd_metadata().attribute_store);
         metadata.stack.clone_from(&current.cdkd_metadata().stack);
-        // `attempted` lists the properties that a failed update may have changed.
+        // `attempted` lists the properties that a failed update may have changed. Once a later call has succeeded
+        // (`failed_call` is `None`), the current list replaces the list from before the run.
         if current.failed_call().is_none() {
             metadata.attempted.clone_from(&current.cdkd_metadata().attempted);
         }
@@ -520,21 +535,22 @@ fn keep_current_metadata(state: &mut ResourceState, current: &ResourceState) {
 
 /// Returns the earlier state of a secret, but with its current settings for generating the value. Restoring the earlier
 /// settings would generate a third value, and push the first one out of the versions that AWS keeps.
-fn with_present_generator(before: &ResourceState, current: &ResourceState) -> ResourceState {
+fn with_current_generator(before: &ResourceState, current: &ResourceState) -> ResourceState {
     let mut state = before.clone();
     if let Some(name) = changed_generator(before, current) {
         let mut properties = before.properties().as_object().cloned().unwrap_or_default();
         properties.shift_remove(name);
-        if let Some(present) = current.properties().get(name) {
-            properties.insert(name.to_owned(), present.clone());
+        if let Some(current_value) = current.properties().get(name) {
+            properties.insert(name.to_owned(), current_value.clone());
         }
         state.set_properties(properties.into());
     }
     state
 }
 
-/// Copies the CloudFormation stack through which cdkd manages a resource into the state that a rollback restores.
-/// CloudFormation may have imported the resource only in the failed run, and keeps it. It may also have replaced it.
+/// Copies the CloudFormation stack through which cdkd manages a resource into the state that a rollback restores. The
+/// failed run may have imported the resource into that stack, and the rollback leaves it there. CloudFormation may also
+/// have replaced the resource, so the physical id and the attributes are copied too.
 fn keep_cloudformation_stack(state: &mut ResourceState, current: &ResourceState) {
     if let Some(stack) = current.stack()
         && !schema::is_custom(current.type_name())

@@ -14,7 +14,7 @@
 //! | `reusable_pending_delete` | `create`, before its call | a pending delete of the same logical id |
 //! | `retained_version` | `create`, after its call has failed | a retained Lambda version |
 //!
-//! A *mark* is a tag that cdkd sets on a create.
+//! A *mark* is a tag that cdkd sets on a create, such as `cdkd:token`.
 
 use serde_json::Value;
 
@@ -50,7 +50,9 @@ pub(crate) struct ReusableResource {
 
 impl Deploy<'_> {
     /// Returns the earlier resource that the plan reuses for a step, unless it is in use already, is gone, or does not
-    /// fit.
+    /// fit the template.
+    ///
+    /// Fails if the resource now belongs to somebody else, or if a rollback needs its data and it no longer fits.
     pub(crate) async fn planned_reuse(
         &self,
         step: &Step,
@@ -58,8 +60,8 @@ impl Deploy<'_> {
     ) -> Result<Option<ReusableResource>> {
         let engine = self.engine;
         let id = target.address;
-        // The plan names the resource in one of two ways. `reused` has the retained resources that any deploy may reuse, and
-        // `step.restores` has the physical id to which a rollback returns.
+        // The plan names the resource in one of two ways. `reused` has the retained resources that any deploy may
+        // reuse, and `step.restores` has the physical id to which a rollback returns.
         let retained = self.plan.reused.get(id);
         if step.restores.is_none() && retained.is_none() {
             return Ok(None);
@@ -67,8 +69,8 @@ impl Deploy<'_> {
 
         let record = engine.record().clone();
         let earlier = match retained {
-            Some(kept) if engine.can_reuse_retained(target, kept, &record).await? => {
-                Some(Earlier::Retained(kept))
+            Some(retained_state) if engine.can_reuse_retained(target, retained_state, &record).await? => {
+                Some(Earlier::Retained(retained_state))
             }
             Some(_) => None,
             None => self
@@ -79,13 +81,14 @@ impl Deploy<'_> {
 
         let physical_id = earlier.state().id();
         let found = match earlier {
-            Earlier::Retained(kept) => engine
-                .find_retained(target, kept)
+            Earlier::Retained(retained_state) => engine
+                .find_retained(target, retained_state)
                 .await?
                 .map(|state| ReusableResource { state, pending: None }),
             Earlier::Pending(pending_address, state) => {
                 // This fails if exactly this resource has moved to another stack.
-                engine.check_departures(pending_address, &|other| !other.has_same_id(state)).await?;
+                let is_other_resource = |other: &ResourceState| !other.has_same_id(state);
+                engine.check_departures(pending_address, &is_other_resource).await?;
                 engine.find_pending(target, &RecordedResource::pending(pending_address, state)).await?
             }
         };
@@ -108,14 +111,15 @@ impl Deploy<'_> {
             return Ok(Some(reusable));
         };
 
-        // The earlier resource no longer fits the template. If it is one of `plan.reused`, or has no data, the step
-        // simply goes on without it. The remaining case is a rollback that would put an empty resource in the place of
-        // one with data, which fails or warns below.
+        // The earlier resource no longer fits the template, so the step would create a new, empty resource. That is
+        // fine in an ordinary deploy (`retained` is set), and for a type without data. But a rollback is expected to
+        // bring the data back.
         let is_rollback_of_data = retained.is_none() && holds_data(target.type_name());
         if !is_rollback_of_data {
             return Ok(None);
         }
-        // A resource is dispensable if the app does not need its data, and it stays in AWS.
+        // A table, for example, is never dispensable. A retained log group is, because the app does not need its data,
+        // and it stays in AWS.
         if !earlier.is_dispensable() {
             return Err(no_longer_fits(&reusable.state, &replacing_properties).detail("logicalId", id));
         }
@@ -181,9 +185,11 @@ impl Engine<'_> {
         self.update(target, &state).await
     }
 
-    /// Returns a pending delete that a failed deploy has replaced, if an update can make it fit the template. It still
-    /// has its data, and may have the only name that the template allows. `is_unfit` excludes resources that no update
-    /// can help, such as old Lambda versions.
+    /// Returns a pending delete of the target's logical id, if an update can make it fit the template.
+    ///
+    /// For example, a deploy has replaced a table and failed, and the next template returns to the old table. That
+    /// table still has its data, and may have the only name that the template allows. `is_unfit` excludes resources
+    /// that no update can help, such as old Lambda versions.
     pub(crate) async fn reusable_pending_delete(
         &self,
         target: &Target<'_>,
@@ -272,9 +278,11 @@ impl Engine<'_> {
         }))
     }
 
-    /// Reads a retained resource, and returns its state, in which the properties that have changed since are marked.
-    /// Returns `None` if it is gone, and fails if it now belongs to somebody else. For a resource that cannot be read,
-    /// `None` means that another stack has it.
+    /// Reads a retained resource, and returns its state. The state marks the properties that have changed in AWS since
+    /// the resource was retained. Returns `None` if the resource is gone, and fails if it now belongs to somebody else.
+    ///
+    /// Some resources cannot be read as a whole, such as an `AWS::IAM::Policy`. For these, `None` means that another
+    /// stack has the resource.
     async fn find_retained(
         &self,
         target: &Target<'_>,
@@ -323,8 +331,8 @@ impl Engine<'_> {
         Ok(Some(state))
     }
 
-    /// Says why a retained resource is no longer this stack's. Somebody may have taken it over, or deleted it
-    /// and reused its name.
+    /// Says why a retained resource is no longer this stack's, or returns `None` if it still is. Somebody may have
+    /// imported the resource into another stack, or deleted it and reused its name.
     async fn why_it_is_foreign(
         &self,
         target: &Target<'_>,
@@ -335,13 +343,15 @@ impl Engine<'_> {
             return Ok(Some(format!("{owner} manages it")));
         }
 
-        // A resource that cdkd has marked must still have its mark, or it may be another one of the same name. An id that AWS has
-        // generated needs no such proof.
+        // If cdkd has set the tag `cdkd:token`, the resource must still have it. Otherwise it may be another resource
+        // of the same name. A generated id needs no such proof.
         let needs_mark = can_be_marked(&target.schema, state.properties())
             && state.token().is_some()
             && !has_generated_id(state);
 
-        Ok(match by_marks(&target.schema, state, None, live, &self.key().stack) {
+        // A retained resource is not the remains of a failed create.
+        let no_taint = None;
+        Ok(match by_marks(&target.schema, state, no_taint, live, &self.key().stack) {
             Some(Ownership::Foreign(why)) => Some(why),
             None if needs_mark => {
                 Some("the resource with that name lacks the tag that cdkd set when it created it".to_owned())

@@ -14,8 +14,8 @@
 //! | `leave_to_other_users` | the delete of a shared resource |
 //!
 //! A request carries the changes of the record: `then` for a success, and `otherwise` for a failure. A failed write may
-//! still have taken effect. So it marks its part as *stale* (AWS may not have the recorded properties), and its resource
-//! as *incomplete* (only partly written).
+//! still have taken effect. So it marks its part as *stale* (AWS may not have the recorded properties), and its
+//! resource as *incomplete* (only partly written).
 
 use serde_json::{Value, json};
 
@@ -54,8 +54,8 @@ enum PartChange<'p> {
 fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&state.parsed_properties()).ok()?;
 
-    // `described` lists the physical resources that some properties describe, and `embedded` the attachments in a list property.
-    // The identity comes from the recorded properties, and the content from the body, which has placeholders for secrets.
+    // The body has placeholders for secrets, so an identity that is built from it could differ from the recorded one.
+    // So each attachment takes its identity from the recorded properties, and its content from the body.
     let as_stored = identity::described(state.type_name(), state.properties());
     let as_sent = identity::described(state.type_name(), &body);
     let attachments = as_stored
@@ -63,6 +63,7 @@ fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) 
         .zip(as_sent)
         .map(|(stored, sent)| Described { identity: stored.identity, ..sent });
 
+    // `embedded_attachments` adds the items of a list, such as the `Policies` of a role.
     let attachment = attachments
         .chain(identity::embedded_attachments(state, &body))
         .find(|physical| physical.identity == *identity)?;
@@ -82,6 +83,8 @@ fn last_written<'r>(
 }
 
 /// Whether the record proves that an attachment has the `wanted` properties already, so that no call is needed.
+/// `sharers` are the entries of the record that set the attachment. A failed write of any sharer may have left other
+/// content in AWS.
 fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
     let Some(highest_rank) = sharers.iter().map(|sharer| sharer.state.rank()).max() else { return false };
 
@@ -145,8 +148,9 @@ fn plan_part_changes<'p>(
 }
 
 impl Engine<'_> {
-    /// Returns the attachment that a resource stands for, if other resource states share it or this one is
-    /// incomplete. Otherwise it is written like any other resource.
+    /// Returns the attachment that a resource stands for, if `write_shared_attachment` has to write it. That is so if
+    /// another entry of the record sets the same attachment, or if a failed write has left this resource incomplete.
+    /// Returns `None` if the resource is written like any other.
     pub(crate) fn shared_attachment(&self, target: &Target<'_>, state: &ResourceState) -> Option<Described> {
         if !facts(target.type_name()).identity.is_attachment {
             return None;
@@ -157,8 +161,8 @@ impl Engine<'_> {
         if is_shared || state.is_incomplete() { Some(wanted) } else { None }
     }
 
-    /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A target
-    /// that restores a recorded state is skipped, because `state_after` has given it the rank of that state.
+    /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A rollback
+    /// (`state_to_restore`) keeps the rank from before the run, so the earlier winner wins again.
     fn raise_rank<'t>(
         &self,
         target: &Target<'_>,
@@ -174,8 +178,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Creates or updates a resource that is a [shared](Self::shared_attachment) attachment. The `further_changes` are recorded
-    /// together with its state.
+    /// Creates or updates a resource that is a [shared](Self::shared_attachment) attachment. The `further_changes` are
+    /// recorded together with its state.
     pub(crate) async fn write_shared_attachment(
         &self,
         target: &Target<'_>,
@@ -196,6 +200,7 @@ impl Engine<'_> {
         // The attachment is updated if it exists and the record has an entry for it. Otherwise it is created below.
         if let Some(identifier) = identifier {
             let mut after = after.clone();
+            // A new logical id has no physical id yet, and takes that of the existing attachment.
             if state.id().is_empty() {
                 after.set_physical_id(&identifier);
                 after.set_attributes(
@@ -207,9 +212,11 @@ impl Engine<'_> {
             // incomplete.
             let mut after_failure = after.clone();
             after_failure.set_incomplete(true);
+            // `update_attachment` fills in the patch.
+            let no_patch_yet = Value::Null;
             let request = Request {
                 otherwise: changes_for(&after_failure),
-                ..target.request(Operation::Update, Value::Null, changes_for(&after))
+                ..target.request(Operation::Update, no_patch_yet, changes_for(&after))
             };
 
             let physical = PhysicalResource {
@@ -240,7 +247,8 @@ impl Engine<'_> {
         let id = target.address;
         let mut wanted = wanted_parts(target);
 
-        // A rollback returns to the parts that existed, even if those were not all.
+        // A rollback returns only to the parts that existed before the run. For example, an earlier deploy may have
+        // failed after it had written a policy to one of its two roles.
         let parts_in_template = wanted.len();
         if let Some(before) = target.state_to_restore {
             let earlier_identities = identity::identities(id, before);
@@ -294,10 +302,12 @@ impl Engine<'_> {
                     after_failure.set_stale(&part.identifier);
                     after_failure.set_incomplete(true);
 
+                    // `write_part` fills in the body.
+                    let no_body_yet = Value::Null;
                     let request = Request {
                         part: key.to_owned(),
                         otherwise: changes_for(&after_failure),
-                        ..target.request(Operation::Update, Value::Null, changes_for(&next_state))
+                        ..target.request(Operation::Update, no_body_yet, changes_for(&next_state))
                     };
                     self.write_part(target, &recorded, &next_state, part, request).await?
                 }
@@ -348,17 +358,20 @@ impl Engine<'_> {
         request: Request,
     ) -> Result<End> {
         let changes_after_success = request.then.clone();
+        // The resource gives the attachment up, so its own properties no longer count.
+        let no_state_after = None;
         if physical.identity.is_attachment()
             && Safeguard::HandOver.is_on()
             && !self.has_gone_with_parent(recorded, physical).await?
-            && let Some(end) = self.update_attachment(recorded, None, physical, request).await?
+            && let Some(end) = self.update_attachment(recorded, no_state_after, physical, request).await?
         {
             return Ok(end);
         }
         self.change_record(changes_after_success).await
     }
 
-    /// Whether AWS has deleted a shared attachment together with its parent, as in a destroy that retains the attachment.
+    /// Whether AWS has deleted a shared attachment together with its parent. For example, a destroy retains a bucket
+    /// policy, but deletes the bucket. The attachment is read only if all its entries are doubtful (they may be gone).
     async fn has_gone_with_parent(
         &self,
         recorded: &RecordedResource,
@@ -371,8 +384,10 @@ impl Engine<'_> {
         Ok(self.read(&recorded.state, &physical.type_name, &physical.identifier).await?.is_none())
     }
 
-    /// Updates an attachment to the properties of the state with the highest rank. `writer` takes part with the state
-    /// `after`, or not at all if that is `None` because it gives the attachment up. `request` has the changes of the
+    /// Updates an attachment to the properties of the state with the highest rank.
+    ///
+    /// `writer` is the resource whose step makes this call, and `after` is its state after a success. `after` is `None`
+    /// if the writer gives the attachment up, and then only the other sharers count. `request` has the changes of the
     /// record.
     ///
     /// Returns `None`, without making those changes, if there is nothing to update: no state gives the attachment any
@@ -451,7 +466,8 @@ impl Engine<'_> {
 
         let is_unset = |name: &str| is_updatable(name) && properties.get(name).is_none();
         if schema.attribute_names().into_iter().any(is_unset) {
-            // Another resource state may have set what this one leaves out.
+            // Another sharer may have set an optional property that these `properties` leave out. A read shows which
+            // properties the patch has to remove.
             let Some(live) = self.read(writer, type_name, identifier).await? else { return Ok(None) };
             let unset = live.as_object().into_iter().flatten().filter(|(name, _)| is_unset(name));
             patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
@@ -463,8 +479,8 @@ impl Engine<'_> {
     /// new item must not overwrite an attachment that the stack does not own. A shared item gets the properties with
     /// the highest rank, and stays in the list even if this resource drops it.
     ///
-    /// All three arguments are changed: `sent` gets the merged list, `after` (the state after a success) gets its new rank, and `state`
-    /// (the current one) notes that the list in AWS may differ from the record.
+    /// All three arguments are changed: `sent` gets the merged list, `after` (the state after a success) gets its new
+    /// rank, and `state` (the current one) notes that the list in AWS may differ from the record.
     pub(crate) async fn merge_shared_items(
         &self,
         sent: &mut Target<'_>,
@@ -478,31 +494,31 @@ impl Engine<'_> {
         let mut identities = identity::identities(sent.address, state);
         let wanted_items = identity::embedded_attachments(state, &sent.desired);
         for item in &wanted_items {
-            if identities.insert(item.identity.clone())
-                && self.other_entries_for(&item.identity, &recorded).is_empty()
-            {
+            let is_new_to_resource = identities.insert(item.identity.clone());
+            if is_new_to_resource && self.other_entries_for(&item.identity, &recorded).is_empty() {
                 // Only the error matters here. It keeps the update from overwriting an item of somebody else.
                 self.check_vacancy(sent.address, item, ProviderKind::Service, state).await?;
             }
         }
 
-        // From here on, `identities` has only the shared items.
-        identities.retain(|identity| {
+        let mut shared_identities = identities;
+        shared_identities.retain(|identity| {
             identity.is_attachment() && !self.other_entries_for(identity, &recorded).is_empty()
         });
-        if identities.is_empty() {
+        if shared_identities.is_empty() {
             return Ok(());
         }
 
-        self.raise_rank(sent, after, &identities);
+        self.raise_rank(sent, after, &shared_identities);
         // The list to send has the shared items, followed by the other items that the template wants.
         let wanted_identities = wanted_items.iter().map(|item| &item.identity);
-        let unshared_identities = wanted_identities.filter(|identity| !identities.contains(identity));
+        let unshared_identities = wanted_identities.filter(|identity| !shared_identities.contains(identity));
         let mut items = Vec::new();
-        for identity in identities.iter().chain(unshared_identities) {
+        for identity in shared_identities.iter().chain(unshared_identities) {
             let others = self.other_entries_for(identity, &recorded);
             let writers = others.iter().map(|other| &other.state).chain([&*after]);
             if let Some(Node::Map(mut item)) = last_written(writers, identity) {
+                // A list item has fewer fields than a separate resource. It does not name its role, for example.
                 item.retain(|name, _| embedded.fields.contains(&name.as_str()));
                 items.push(Node::Map(item));
             }

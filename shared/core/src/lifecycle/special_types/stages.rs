@@ -5,12 +5,12 @@
 //! is somebody else's. Among the stack's deployments for one stage, the latest has the highest
 //! [rank](ResourceState::rank), and the stage has to serve it.
 //!
-//! Before a create, `remember_served_deployment` stores the deployment that the stage served before this stack took it. It goes under the
-//! key `StageName` into the *found values* of the new state, which hold what AWS had before cdkd changed it. Before a delete,
-//! `hand_stage_over` chooses a successor with `next_deployment`.
+//! Before a create, `remember_served_deployment` stores which deployment the stage served before this stack took the
+//! stage. It stores that id in the *found values* of the new state (what AWS had before cdkd changed it), under the key
+//! `StageName`. Before a delete, `hand_stage_over` chooses a successor with `next_deployment`.
 //!
-//! For example, a stage serves `x`, and this stack creates the deployments `a` and then `b`. The state of `a` stores `"x"`, and that of
-//! its successor `b` stores `{"inherited": "x"}`.
+//! For example, a stage serves `x`, and this stack creates the deployments `a` and then `b`. The state of `a` stores
+//! `"x"`, and that of its successor `b` stores `{"inherited": "x"}`.
 
 use serde_json::{Map, Value, json};
 
@@ -54,7 +54,8 @@ fn other_deployments_of_stage(record: &Record, deployment: &ResourceState) -> Ve
     deployments
 }
 
-/// If one of the `states` is the stage of `deployment`, returns the `DeploymentId` that this stage declares.
+/// If one of the `states` is the `AWS::ApiGateway::Stage` that `deployment` names, returns the `DeploymentId` in the
+/// properties of that stage.
 fn declared_deployment<'r>(
     mut states: impl Iterator<Item = &'r ResourceState>,
     deployment: &ResourceState,
@@ -117,22 +118,26 @@ impl Engine<'_> {
         }
     }
 
-    /// Points the stages away from the deployments that a clean-up retains. A release or a destroy leaves such stages
-    /// alone.
+    /// Points the stages away from the deployments that a clean-up retains. Such a deployment stays in AWS, but its
+    /// stage has to serve the routes of the current template. A release or a destroy leaves such stages alone.
     pub(super) async fn take_stages_from_retained(&self, deletes: &[Step]) -> Result<End> {
-        // `next_deployment` skips what this call lists, so no stage is handed to a deployment that leaves the stack.
+        // This lists all resources that leave the stack, also the retained ones. `next_deployment` skips them.
         self.expect_to_leave_record(deletes.iter());
         for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
             let Some(state) = &step.before else { continue };
             if served_stage(state).is_some() && !stack_plan::is_deleted_by_policy(state) {
                 return_if_unfinished!(self.recover_calls_of_this_run(&step.address).await?);
-                return_if_unfinished!(self.hand_stage_over(&step.address, state, None).await?);
+                let no_returning_deployment = None;
+                return_if_unfinished!(
+                    self.hand_stage_over(&step.address, state, no_returning_deployment).await?
+                );
             }
         }
         Ok(End::Done)
     }
 
-    /// Returns the first of some deployments that still exists in the API of the one that is `leaving`.
+    /// Returns the first of the `deployment_ids` that still exists in the API of `leaving`. It never returns `leaving`
+    /// itself.
     async fn first_existing_deployment(
         &self,
         leaving: &ResourceState,
@@ -149,8 +154,11 @@ impl Engine<'_> {
         Ok(None)
     }
 
-    /// Returns the ids of the deployments that other stacks want the stage to serve, the best first. They come from a
-    /// stack that is being renamed, for example, or from the stack that declares the stage.
+    /// Returns the ids of the deployments that other stacks want the stage to serve, the best first:
+    ///
+    /// - The deployments of other stacks that name the same stage, by falling rank. A renamed stack has such a
+    ///   deployment under its new name, for example.
+    /// - The `DeploymentId` of an `AWS::ApiGateway::Stage` with which another stack declares the stage.
     async fn deployments_elsewhere(&self, leaving: &ResourceState) -> Result<Vec<Value>> {
         let mut competing = Vec::new();
         let mut declared_ids = Vec::new();
@@ -183,7 +191,8 @@ impl Engine<'_> {
         leaving: &ResourceState,
         returning: Option<&ResourceState>,
     ) -> Result<Option<Value>> {
-        // An id that was not inherited is stored as a plain string.
+        // The found value is a plain string only if `leaving` itself has taken the stage from outside of this stack. An
+        // inherited id is an object.
         let taken_from = leaving.found_values().shift_remove(STAGE_NAME).filter(Value::is_string);
         if let Some(taken_from) = self.first_existing_deployment(leaving, taken_from).await? {
             return Ok(Some(taken_from));
@@ -226,6 +235,8 @@ impl Engine<'_> {
             body: json!([{ "op": "add", "path": format!("/{DEPLOYMENT_ID}"), "value": successor_id }]),
             ..Request::new(Operation::Update, address, &type_name.into(), Vec::new())
         };
-        self.call(request, None).await
+        // The call changes the stage, and not the deployment that is on record under this address.
+        let no_changed_state = None;
+        self.call(request, no_changed_state).await
     }
 }
