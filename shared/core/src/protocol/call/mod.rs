@@ -409,8 +409,8 @@ impl Machine for Call {
 
 /// The machine that finds out the outcome of a call that an earlier invocation or run left open (requirements P1, P10).
 ///
-/// `new` is for a call of an earlier run. The machine then succeeds even if that call has failed, because this run
-/// plans the step again. `within_same_run` is for a call of this run, whose final failure is passed on.
+/// With `new`, the machine succeeds even if the call has failed. That is for a call of an earlier run, or of another
+/// step, whose failure must not fail the current step. With `within_same_run`, a final failure is passed on.
 ///
 /// Fails with `UnknownOutcome` if the outcome can no longer be found out.
 #[derive(Clone, Debug, PartialEq)]
