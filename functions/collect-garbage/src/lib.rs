@@ -2,6 +2,9 @@
 //!
 //! An unused asset is first *marked*, and is deleted only if it is still unused a day later. [`cdkd_core::garbage`]
 //! makes these decisions. This function lists the storage, carries out the decisions, and writes a report.
+//!
+//! Every asset gets one `Reason` for the report. For an asset that is kept, it says why. For an unused asset, it is a
+//! *verdict*: `Marked`, `Due` (marked at least a day ago) or `Deleted`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,7 +47,7 @@ struct Payload {
     keep: Vec<String>,
 }
 
-/// The document with all assets of the storage.
+/// The report in the runs bucket, which lists every asset of the storage with its reason.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Report<'a> {
@@ -96,8 +99,9 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     };
 
     let assets = list_assets(&invocation, &region, storage).await?;
-    // A release (handing a stack back to CloudFormation) imports the stack there before cdkd deletes its record. The
-    // records were read first, so at least one of the two sources shows the stack's assets.
+    // CloudFormation stacks may use these assets too. A release hands a stack back to CloudFormation: it first imports
+    // the stack there, and then deletes cdkd's record. The records were read above, and CloudFormation is read only
+    // now. So even during a release, at least one of the two shows the stack's assets.
     used_hashes.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
     let protection = Protection { used: &used_hashes, prefixes_to_keep: &payload.keep, older_than, now };
     let reasons_to_keep: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
@@ -108,8 +112,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
         }
     }
 
-    // Each unused asset gets a verdict, which is a `Reason` too: marked, due (marked at least a day ago) or deleted. A
-    // dry run updates only its copy of the marks, and does not store it.
+    // A dry run updates only its copy of the marks, and does not store that copy.
     let verdicts = if payload.dry_run {
         invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {
@@ -153,7 +156,8 @@ fn names<'a>(assets: &[&'a StoredAsset]) -> Vec<&'a str> {
     assets.iter().map(|asset| asset.name.as_str()).collect()
 }
 
-/// Marks unused assets, and deletes those that have been marked for a day. Returns for each asset what became of it.
+/// Marks the unused assets, and deletes the assets that have been marked for a day. Returns the verdict for each of
+/// `unused`, in the same order.
 async fn mark_and_delete(
     invocation: &Invocation,
     region: &Region,
@@ -165,10 +169,11 @@ async fn mark_and_delete(
     let unused_names = names(unused);
     let mut undeleted_images: BTreeSet<String> = BTreeSet::new();
     loop {
-        // Each round updates the marks, and deletes one batch of the assets that are due. When time is short, the
-        // batch is empty, which ends the loop. The assets of earlier batches are marked as being deleted, so they are
-        // no longer due, and their verdict is `Deleted`.
-        let batch_limit = if invocation.time_left(margin).is_zero() { 0 } else { ASSETS_PER_BATCH };
+        // Each round updates the marks, and deletes one batch of the assets that are due. The assets of earlier batches
+        // are marked as being deleted, so their verdict is `Deleted` in later rounds. The loop ends with an empty
+        // batch: either no asset is due any more, or the time is up.
+        let is_out_of_time = invocation.time_left(margin).is_zero();
+        let batch_limit = if is_out_of_time { 0 } else { ASSETS_PER_BATCH };
         let deletion_ends_by = settings::now() + DELETE_TIMEOUT + LATE_REQUEST_ALLOWANCE;
         let mut verdicts = Vec::new();
         let mut batch = Vec::new();
@@ -180,12 +185,14 @@ async fn mark_and_delete(
                 let due = unused.iter().zip(&verdicts).filter(|(_, verdict)| **verdict == Reason::Due);
                 batch = due.map(|(asset, _)| *asset).take(batch_limit).collect();
 
-                // This marks the batch as being deleted, so that a run which needs one of the assets waits.
+                // A deploy may need one of these assets again right now. The mark makes that deploy wait until the
+                // deletion is over.
                 marks.mark_as_deleting(batch.iter().map(|asset| asset.name.as_str()), deletion_ends_by);
             })
             .await?;
         if batch.is_empty() {
-            // An image that could not be deleted counts as marked, because the next invocation marks it again.
+            // ECR refuses to delete an image that an image index still contains. The report lists such an image as
+            // `Marked` instead of `Deleted`, because the next invocation marks it again.
             for (name, verdict) in unused_names.iter().zip(&mut verdicts) {
                 if undeleted_images.contains(*name) {
                     *verdict = Reason::Marked;
@@ -243,7 +250,7 @@ async fn remove_from_published_index(
     Ok(())
 }
 
-/// Writes the report, and returns a summary of it.
+/// Writes the report, and returns the response with its summary. `reasons` has one entry for each of the `assets`.
 async fn write_report(
     payload: &Payload,
     invocation: &Invocation,

@@ -2,8 +2,11 @@
 //! template only with the record, so this is what makes the next deploy revert the changes. `check` calls it if the
 //! input asks for that.
 //!
-//! cdkd deploys some resources as several *parts*, such as an IAM policy as one part per role. Each part is read by itself, but
-//! all parts share one address and one resource state in the record.
+//! cdkd deploys some resources as several *parts*, such as an IAM policy as one part per role. Each part is read by
+//! itself, but all parts share one address and one resource state in the record.
+//!
+//! A *snapshot* is a resource that captures others, such as a Lambda version or an API deployment. It cannot be
+//! updated, so it is marked for *renewal*, and the next deploy replaces it.
 
 use std::collections::BTreeMap;
 
@@ -44,6 +47,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let outcomes = reading.read_and_compare_all(&resources, &other_stacks).await;
     drop(reading);
 
+    // Decide the new state of each resource that was deleted or changed.
     let mut new_states = NewStates::new(&records.record);
     let mut live_models = Vec::new();
     for (resource, outcome) in resources.iter().zip(outcomes) {
@@ -86,8 +90,7 @@ struct NewStates<'r> {
     record: &'r Record,
     /// The states that change, or `None` for a resource that does not exist any more.
     states: BTreeMap<ResourceAddress, Option<ResourceState>>,
-    /// The *snapshots* (Lambda versions and API deployments) that keep an old secret value or a change made by hand
-    /// until they are replaced.
+    /// The snapshots that keep an old secret value, or a change made by hand, until they are replaced.
     snapshots_to_renew: Vec<ResourceAddress>,
 }
 
@@ -113,10 +116,10 @@ impl<'r> NewStates<'r> {
             return;
         };
 
-        // A resource that cdkd manages through a CloudFormation stack stays on record, because that stack still exists.
-        // Its state loses the updatable properties, so that the next deploy sees a change and creates the resource
-        // again. If the new resource would get another identifier, `properties_after_manual_delete` returns `None`, and the state
-        // stays as it is.
+        // cdkd deploys some resources through a CloudFormation stack of their own. That stack still exists, so the
+        // resource stays on record. Its state loses the updatable properties, so that the next deploy sees a change and
+        // creates the resource again. If the new resource would get another identifier,
+        // `properties_after_manual_delete` returns `None`, and the state stays as it is.
         if state.stack().is_some() {
             let schema = schema::lookup(&resource.type_name).unwrap_or_default();
             if let Some(remaining_properties) =
@@ -128,8 +131,9 @@ impl<'r> NewStates<'r> {
             return;
         }
 
-        // Any other resource leaves the record, unless this was only one of its parts and others still exist. Every
-        // part has a `PolicyDocument`, and marking that as changed makes the next deploy write the parts again.
+        // Any other resource leaves the record, unless only one of several parts was deleted. For example, an IAM
+        // policy was removed from one of its two roles. The policy then stays on record without that part. Every part
+        // has a `PolicyDocument`, and marking that property as changed makes the next deploy write the parts again.
         state.remove_part(&resource.identifier, &resource.type_name);
         state.add_changed_by_hand(["PolicyDocument"]);
         // `resource.part` is empty for a resource that is not deployed in parts.
@@ -142,9 +146,10 @@ impl<'r> NewStates<'r> {
         let address = &resource.address;
         let mut outdated_properties: Vec<String> =
             findings.outdated.iter().map(|text| text.source.property()).collect();
-        if !outdated_properties.is_empty() && published_function(self.record, address).is_some() {
-            // The resource is a Lambda version. The properties belong to its function, which already has the
-            // current values.
+        let is_lambda_version = published_function(self.record, address).is_some();
+        if is_lambda_version && !outdated_properties.is_empty() {
+            // The version has the old value of a rotated secret, but its function already has the current value. So no
+            // property is marked as changed, and only the version is replaced.
             self.snapshots_to_renew.push(address.clone());
             outdated_properties.clear();
         }
@@ -152,7 +157,8 @@ impl<'r> NewStates<'r> {
         if findings.has_frozen_patch || !findings.frozen_settings.is_empty() {
             self.snapshots_to_renew.push(address.clone());
         }
-        // The snapshots that have captured an outdated property of this resource have the old secret value too.
+        // If a function has the old value of a rotated secret, the version that was published from it has that value
+        // too.
         let snapshots_with_outdated_properties =
             current_snapshots_capturing(self.record, address, &outdated_properties);
         self.snapshots_to_renew.extend(snapshots_with_outdated_properties);
@@ -178,8 +184,9 @@ impl<'r> NewStates<'r> {
         }
     }
 
-    /// Returns a copy of the resource whose `accepted` has the properties that its new state lists as changed by hand.
-    /// Later checks compare these with the observation instead of the template, until a deploy reverts them.
+    /// Returns a copy of the resource, with `accepted` set to the properties that its new state lists as changed by
+    /// hand. Until a deploy reverts these properties, later checks compare them with the observation instead of the
+    /// template.
     fn with_accepted_properties(&self, resource: &Resource) -> Resource {
         let mut resource = resource.clone();
         if let Some(Some(state)) = self.states.get(&resource.address) {
@@ -215,8 +222,11 @@ impl<'r> NewStates<'r> {
     }
 }
 
-/// Returns changes that mark the custom resource properties which name a deleted resource. The next deploy then invokes
-/// their handlers again, to configure the new resource.
+/// Returns changes that mark each property of a custom resource that contains the id or ARN of a deleted resource.
+///
+/// For example, a custom resource sets the notifications of a bucket, and the bucket was deleted by hand. The next
+/// deploy creates the bucket again under the same name, so the custom resource would look unchanged. The mark makes the
+/// deploy invoke its handler for the new bucket.
 fn mark_properties_naming_deleted(record: &Record, changes: &[Change]) -> Vec<Change> {
     let deleted = changes.iter().filter_map(|change| match change {
         Change::Remove { address } => Some((address, record.view(address)?)),

@@ -2,7 +2,10 @@
 //! for `finish`. If time runs out, it responds `more`, and the next invocation continues with the next stack.
 //!
 //! Each stack also has *observations*: what AWS returned for its resources at an earlier check. They reveal changes to
-//! properties that the template does not set.
+//! properties that the template does not set, such as the timeout of a function that was left at its default.
+//!
+//! The comparison takes no lock. It finds out afterwards whether a run has changed the stack meanwhile, and then
+//! reports the stack as *busy*. `reading.rs` reads and compares the single resources.
 
 use std::time::Duration;
 
@@ -46,7 +49,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     let first_unchecked = checked_stacks.len();
     let other_stacks = OtherStacks::new(invocation);
 
-    // The time that is kept to write what was found.
+    // The end of the invocation is kept free to write the results: a fifth of the time, but at most five seconds.
     let time_for_result = (invocation.time_left(Duration::ZERO) / 5).min(Duration::from_secs(5));
     for (position, key) in stacks.iter().enumerate().skip(first_unchecked) {
         // Each invocation checks at least one stack, so that the batch finishes even with a short time limit.
@@ -120,7 +123,8 @@ impl Checker<'_> {
                 return stack;
             }
 
-            // The lock may belong to a run that has died. Taking it with no work to do frees such a stack.
+            // The lock may belong to a run that has died. Taking the lock and releasing it at once frees such a stack.
+            // That fails while a live run has the lock.
             let is_still_locked =
                 Box::pin(Session::with_own_lock(invocation, run, key, async |_| Ok(()))).await.is_err();
             if is_still_locked {
@@ -129,8 +133,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Accepts the drift that the check has found, and sets `accepted` or `error` in `stack`. A busy stack has no
-    /// changes, because it was not compared, so it only gets the error.
+    /// Accepts the drift that the check has found, and sets `accepted` or `error` in `stack`. A busy stack was not
+    /// compared, so it has no changes to accept, and only gets an error.
     async fn accept_drift(&self, stack: &mut CheckedStack) {
         if stack.busy {
             stack.error = Some((&locked_error(self.key)).into());
@@ -144,12 +148,16 @@ impl Checker<'_> {
     }
 
     /// Compares the stack with its record, and updates its observations.
-    async fn compare_stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
+    async fn compare_stack(&self, other_stacks: &OtherStacks<'_>) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
         let records = self.invocation.state.records();
         let earlier_lock = records.read_lock(self.key).await?;
-        let tree = records.tree(self.key, &[]).await?;
-        self.invocation.state.lost_records().refuse_if_doubtful_and_lost(self.key, &tree, None).await?;
+        let no_journal_changes = &[];
+        let tree = records.tree(self.key, no_journal_changes).await?;
+
+        // A lost record would hide resources from the check. Only the records themselves can raise that doubt here.
+        let no_traces = None;
+        self.invocation.state.lost_records().refuse_if_doubtful_and_lost(self.key, &tree, no_traces).await?;
 
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
@@ -159,12 +167,12 @@ impl Checker<'_> {
         checked.accepted_earlier = record.deploy().is_some_and(|deploy| deploy.has_accepted_changes);
         let (observations, etag) = self.read_observations().await?;
         let reading = StackReading::begin(self, &record, &observations).await;
-        let outcomes = reading.read_and_compare_all(&resources, others).await;
+        let outcomes = reading.read_and_compare_all(&resources, other_stacks).await;
 
         // Build the next observations: drop the resources that have left the stack, and mask the secrets.
-        let mut updated = observations.clone();
-        updated.retain(&resources);
-        updated.hide(&reading.secrets);
+        let mut new_observations = observations.clone();
+        new_observations.retain(&resources);
+        new_observations.hide(&reading.secrets);
 
         for (resource, outcome) in resources.iter().zip(outcomes) {
             match outcome {
@@ -173,11 +181,11 @@ impl Checker<'_> {
                     // An observation stays until the resource is deployed again or its drift is accepted, so that each
                     // check compares with the same values.
                     if observations.observed(resource).is_none() {
-                        updated.set(resource, observation_from_model(resource, &findings.model));
+                        new_observations.set(resource, observation_from_model(resource, &findings.model));
                     }
                     checked.changed.extend(findings.changes(resource));
                     checked.not_compared.extend(findings.not_compared);
-                    updated.set_code_hash(resource, findings.code_hash);
+                    new_observations.set_code_hash(resource, findings.code_hash);
                 }
                 ReadOutcome::NotCompared(entry) => {
                     checked.not_compared.push(entry);
@@ -192,7 +200,7 @@ impl Checker<'_> {
             checked.name_constructs(&revisions.construct_paths(&revisions.source(tree.all())).await);
         }
         // There is no change to report and nothing to store, so it does not matter whether a run has interfered.
-        if checked.changed.is_empty() && updated == observations {
+        if checked.changed.is_empty() && new_observations == observations {
             return Ok(checked);
         }
 
@@ -200,17 +208,21 @@ impl Checker<'_> {
             return Ok(CheckedStack { busy: true, ..CheckedStack::new(self.key.clone()) });
         }
 
-        if updated != observations {
+        if new_observations != observations {
             // The write is conditional: if a concurrent check has written first, its document stays.
             let object_key = observations::object_key(&self.invocation.settings.prefix, self.key);
-            self.invocation.state.replace_derived(&object_key, updated.to_bytes(), etag.as_deref()).await?;
+            self.invocation
+                .state
+                .replace_derived(&object_key, new_observations.to_bytes(), etag.as_deref())
+                .await?;
         }
         Ok(checked)
     }
 
     /// Whether a run has touched the stack since `earlier_lock` and `record` were read, which makes a comparison void.
     async fn has_run_interfered(&self, earlier_lock: Option<&Lock>, record: &Record) -> Result<bool> {
-        // A run in progress holds the lock. A run that has rolled back since the check began shows only in `earlier_lock`.
+        // A run in progress holds the lock. A run may also have failed and rolled back during the check, which leaves
+        // the record as it was. Only `earlier_lock` can show such a run.
         let records = self.invocation.state.records();
         let current_lock = records.read_lock(self.key).await?;
         if current_lock.iter().chain(earlier_lock).any(|lock| !lock.has_expired(settings::now())) {
@@ -218,7 +230,8 @@ impl Checker<'_> {
         }
 
         // A finished run has changed the record.
-        let current_record = records.tree(self.key, &[]).await?.merged();
+        let no_journal_changes = &[];
+        let current_record = records.tree(self.key, no_journal_changes).await?.merged();
         Ok(current_record.as_ref() != Some(record))
     }
 
@@ -228,7 +241,13 @@ impl Checker<'_> {
         let object_key = observations::object_key(&settings.prefix, self.key);
         // Most stacks have no such document at their first check. `get_version` avoids the listing with which `get`
         // confirms a missing object.
-        let found = self.invocation.aws.store.get_version(&settings.state_bucket, &object_key, None).await?;
+        let current_version = None;
+        let found = self
+            .invocation
+            .aws
+            .store
+            .get_version(&settings.state_bucket, &object_key, current_version)
+            .await?;
         let Some(object) = found else { return Ok(Default::default()) };
         Ok((Observations::parse(&object.body)?, Some(object.etag)))
     }
@@ -247,7 +266,8 @@ pub(crate) fn split_resources(record: &Record, account: &Account, region: &Regio
     let deploy = record.deploy().unwrap_or_default();
     for (logical_id, state) in record.resource_states() {
         let parts = match readable_resources(logical_id, state) {
-            // No template says what such a resource should be, so a revert could not undo its drift.
+            // The resource is a leftover: it has left the template, and waits for its delete. No template says what it
+            // should be, so a revert could not undo its drift.
             Ok(_) if deploy.has_left_over(logical_id) => Err("the app no longer has it"),
             parts => parts,
         };

@@ -1,6 +1,6 @@
 //! Reads the live resources of one stack, and compares them with the stack's state record. `check` uses the result for
-//! the report, and `accept` to update the record. The modules `code` and `rotation` add the comparisons of Lambda code
-//! and of secrets.
+//! the report, and `accept` to update the record. The modules `code`, `rotation` and `versions` add the comparisons of
+//! Lambda code, of secrets, and of the settings of Lambda versions.
 
 use std::time::Duration;
 
@@ -42,15 +42,16 @@ pub(crate) struct StackReading<'r> {
     pub record: &'r Record,
     /// What AWS had at an earlier check.
     pub observations: &'r Observations,
-    /// This hides the secrets in everything that is read, including the values that they had before a rotation.
+    /// Masks the secrets in everything that is read. It also knows the values that the secrets had before a rotation.
     pub secrets: StackSecrets,
-    /// This reads only the current values of the secrets, with which `rotation` compares the live properties.
+    /// Reads the current values of the secrets. Unlike `secrets`, it serves the comparison: `rotation` uses it to find
+    /// the properties that still have an old value.
     pub current_secrets: SecretReader,
     /// The deadline for downloading assets, so that large ones leave time for the rest of the check.
     pub downloads_until: Timestamp,
     /// The stack's resources that AWS may also show inside another resource, such as an ingress rule inside its
     /// security group.
-    listed: Vec<Resource>,
+    own_list_items: Vec<Resource>,
 }
 
 /// A Lambda version, with the function from which it was published.
@@ -88,9 +89,12 @@ impl<'r> StackReading<'r> {
     pub async fn begin(checker: &'r Checker<'r>, record: &'r Record, observations: &'r Observations) -> Self {
         let invocation = checker.invocation;
         let region = &checker.key.region;
-        let secret_read = checker.secret_values.read_all(&secrets_of(record), region, &[]).await;
-        // The redactor is usable only if the read has succeeded, and no secret is `lost` without any readable value.
-        // Without a redactor, `StackSecrets` hides every text that is not in the record.
+        let no_generated_secrets = &[];
+        let secret_read =
+            checker.secret_values.read_all(&secrets_of(record), region, no_generated_secrets).await;
+        // The redactor can mask a secret only if it knows the value. So it is not used if the read has failed, or if a
+        // secret is `lost`, such as a deleted one. Without a redactor, `StackSecrets` hides every text that is not in
+        // the record.
         let redactor = match secret_read {
             Ok(values) if values.lost.is_empty() => Some(values.redactor),
             _ => None,
@@ -103,7 +107,7 @@ impl<'r> StackReading<'r> {
             secrets: StackSecrets::new(record, redactor),
             current_secrets: SecretReader::new(invocation, checker.run, region, record),
             downloads_until: settings::now() + invocation.time_left(Duration::ZERO) / 3,
-            listed: list_item_resources(record),
+            own_list_items: list_item_resources(record),
         }
     }
 
@@ -182,12 +186,12 @@ impl<'r> StackReading<'r> {
             )));
         }
 
-        // A list item that is a resource of its own is not drift, such as a policy that is attached to a role. The
-        // first comparison leaves out those of this stack. The records of all stacks are read only if such a list still
-        // differs.
-        let mut differences = self.compare_without_listed(resource, &mut model, &self.listed);
+        // A list item that is a resource of its own is not drift. For example, AWS shows an `AWS::IAM::Policy` among
+        // the policies of its role. The first comparison leaves out the items that this stack manages. If such a list
+        // still differs, another stack may manage the item, and only then are the records of all stacks read.
+        let mut differences = self.compare_without_list_items(resource, &mut model, &self.own_list_items);
         if has_difference_in_resource_list(&resource.type_name, &differences.deployed) {
-            differences = self.compare_without_listed(resource, &mut model, other_stacks.listed().await?);
+            differences = self.compare_without_list_items(resource, &mut model, other_stacks.listed().await?);
         }
 
         // Changes to the traffic of a Lambda alias are drift, unless CodeDeploy may have made them.
@@ -204,19 +208,20 @@ impl<'r> StackReading<'r> {
         Ok(ReadOutcome::Exists(Box::new(findings)))
     }
 
-    /// Removes from the model the list items that belong to the `listed` resources, and compares the rest with the record.
-    fn compare_without_listed(
+    /// Removes from `model` the items that the resources `list_items` manage, and compares the rest with the record.
+    fn compare_without_list_items(
         &self,
         resource: &Resource,
         model: &mut Value,
-        listed: &[Resource],
+        list_items: &[Resource],
     ) -> Differences {
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
         let earlier_observation = self.observations.observed(resource);
-        without_other_resources(resource, model, listed);
-        // The comparison ignores properties that the template does not set. So a list that only other resources fill is
-        // expected to be empty, and an item that was added to it by hand still shows.
-        let with_all_lists = with_lists_of_others(resource, listed);
+        without_other_resources(resource, model, list_items);
+        // The comparison ignores properties that the template does not set. For example, a security group may get all
+        // its ingress rules from separate resources. `with_lists_of_others` then expects an empty list of rules, so
+        // that a rule which was added by hand still shows.
+        let with_all_lists = with_lists_of_others(resource, list_items);
         compare(&schema, &with_all_lists.expected(earlier_observation), earlier_observation, model)
     }
 

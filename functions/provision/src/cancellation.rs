@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `interrupt` | starts no further step, and leaves the calls that AWS has accepted to the next invocation |
 //! | `give_up_calls_made_until` | stops waiting for the calls that were made until the given time |
-//! | `cancel` | interrupts an apply; a rollback continues, but stops waiting for handlers that have not responded |
+//! | `cancel` | interrupts an apply, but not a rollback; both stop waiting for overdue handlers of custom resources |
 //!
 //! *Early creates* are the creates that a new stack makes while its dependencies are still deploying.
 
@@ -22,8 +22,8 @@ use futures::future::{self, Either};
 
 use crate::jobs::Job;
 
-/// Runs `work`, and meanwhile passes a cancellation on to `engine`. Work that ends within one polling interval causes
-/// no request.
+/// Runs `work`, and meanwhile passes a cancellation on to `engine`. Only a deploy is polled. The first poll comes after
+/// one `INTERVAL`, so shorter work causes no request.
 pub(crate) async fn run_cancellable<T>(
     session: &Session,
     engine: &Engine<'_>,
@@ -40,25 +40,29 @@ pub(crate) async fn run_cancellable<T>(
     }
 }
 
-/// Polls until it is dropped, and never returns. Once the run is cancelled, it tells the engine again at each poll.
+/// Polls for a cancellation until the future is dropped. Once the run is cancelled, it tells the engine again at each
+/// poll.
 async fn forward_cancellation(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infallible {
     loop {
         system::sleep(INTERVAL).await;
         let Some(requested_at) = session.invocation.runs.cancelled_at(&session.run).await else { continue };
 
         match job {
-            // The job only waits for calls of an earlier run, so it stops waiting for all of them.
+            // A recovery only waits for the calls that a dead run has left open. It stops waiting for all of them.
             Job::Recover => engine.give_up_calls_made_until(Timestamp::MAX),
-            // The next invocation finds the cancellation before its first step, and leaves the deletes to a later run.
+            // No further delete starts. The next invocation finds the cancellation before its first step, and leaves
+            // the remaining deletes to a later run.
             Job::CleanUp => engine.interrupt(),
-            // The stack's regular apply was never planned, so it has made only early creates. The job stops waiting for
-            // the calls that were made until one interval after the cancellation.
+            // The stack's turn never came, so the rollback has only early creates to undo, such as a database that AWS
+            // is still creating. The job stops waiting for the calls that were made until one interval after the
+            // cancellation. It still waits for later calls, such as its own deletes.
             Job::RollBack(rollback) if !rollback.has_had_turn() => {
                 engine.give_up_calls_made_until(requested_at + INTERVAL);
                 engine.cancel(requested_at);
             }
             Job::Apply | Job::RollBack(_) | Job::FinishRollback(_) => engine.cancel(requested_at),
-            // Early creates stop when the stack's dependencies do.
+            // The engine is not told. Early creates stop when the stack's dependencies do, and the update of the proxy
+            // stack runs to its end.
             Job::CreateEarly(_) | Job::PublishProxy => {}
         }
     }

@@ -1,8 +1,8 @@
 //! The state that all providers share during one invocation of `provision`: the AWS clients with the stack's role, the
 //! stack's state record, its secrets, and the rate limiters. A *provider* changes resources through one kind of API.
 //!
-//! The helpers here throttle requests, and mask secrets in the responses. A rate limiter is identified by its name, and a
-//! *model* is a resource's properties as AWS returns them.
+//! The methods of `Context` throttle requests, read resources, and mask the secrets in responses. Each rate limiter has
+//! a name, such as `AWS::IAM`. A *model* is a resource's properties as AWS returns them.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -104,8 +104,9 @@ impl<'s> Context<'s> {
         self.call_rates.wait_for_turn(limiter_name, self.session.invocation.time_left(self.margin)).await;
     }
 
-    /// Tells the rate limiter whether the request sent at `sent_at` was throttled. Cloud Control reports throttling by the
-    /// underlying service as a failed status.
+    /// Tells the rate limiter whether the request sent at `sent_at` was throttled. Either AWS has refused the request
+    /// itself, or Cloud Control has accepted it, and reports a failed status because the resource's service has
+    /// throttled Cloud Control.
     pub fn report_throttling(
         &self,
         limiter_name: &str,
@@ -136,9 +137,11 @@ impl<'s> Context<'s> {
         self.secrets.mask_response(response, |progress| self.masked(progress, call))
     }
 
-    /// Masks the secrets in the message and the model of a response. The model is left out, and read later, in two
-    /// cases. Without a `call`, it is not known which secrets can have reached the resource. And AWS may repeat a
-    /// secret that cdkd cannot read, and so cannot recognize.
+    /// Masks the secrets in the message and the model of a response.
+    ///
+    /// In two cases the model cannot be masked safely, so it is left out and read later. Without a `call`, it is not
+    /// known which secrets can have reached the resource. And if cdkd cannot read one of the secrets, it could not
+    /// recognize that secret in the model.
     pub fn masked(&self, mut progress: Progress, call: Option<Sent<'_>>) -> Progress {
         if let Some(model) = progress.model.take()
             && let Some(call) = call
@@ -158,13 +161,13 @@ impl<'s> Context<'s> {
         self.secrets.mask_model(&model, address.type_name, &self.flow(address))
     }
 
-    /// Returns which secrets can have reached a resource.
+    /// Returns which secrets can have reached a resource. Only these secrets are masked in its model.
     pub fn flow(&self, address: Address<'_>) -> SecretFlow {
         address.secret_flow(self.account(), &self.session.key, &self.record.borrow())
     }
 
-    /// Returns the name of a resource's attribute store, the secret in which cdkd keeps its sensitive attributes. A
-    /// resource without a store gets a new name.
+    /// Returns the name of a resource's *attribute store*: the secret in which cdkd keeps the sensitive attributes of
+    /// the resource. If the resource has no store yet, this returns the name for a new store.
     pub fn attribute_store(&self, address: Address<'_>) -> String {
         if let Some(name) = address.state.and_then(ResourceState::attribute_store) {
             return name.to_owned();
@@ -186,8 +189,9 @@ impl<'s> Context<'s> {
         self.secrets.mask_response(response, |model| model.map(|model| self.masked_model(model, address)))
     }
 
-    /// Compares `undecided_values` in their live form, with the secrets in place of the dynamic references, to decide whether they have
-    /// changed. The resource is read from AWS if there is an `address`. See
+    /// Decides whether values with secrets have changed, where their stored forms do not show it. It compares
+    /// `undecided_values` in their *live form*, with the secrets in place of the dynamic references. The resource is
+    /// read from AWS if there is an `address`. See
     /// [`Host::compare_live_forms`](cdkd_core::lifecycle::Host::compare_live_forms).
     pub async fn compare_live_forms(
         &self,
@@ -200,7 +204,8 @@ impl<'s> Context<'s> {
             None => Value::Null,
         };
 
-        // A bare mask does not name its secret, and may stand for any secret of the stack.
+        // A *bare mask* is a `***` in the record without a note that says which secret it hides. It may stand for any
+        // secret of the stack, so all of them are read.
         if undecided_values.iter().any(|value| has_bare_mask(&value.recorded)) {
             self.read_all_secrets_of_stack().await?;
         }
@@ -233,7 +238,8 @@ impl<'s> Context<'s> {
     async fn read_unmasked(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let type_name = address.type_name;
         let schedule = schedule(address);
-        // The limiter is for Cloud Control. Schedules in a group and unsupported types are read from their services.
+        // Only a read through Cloud Control waits for the limiter. Schedules in a group, and the types that Cloud
+        // Control does not support, are read from their own services.
         if schedule.is_none() && !direct_calls::lacks_cloud_control(type_name) {
             self.wait_for_turn(READ_LIMITER).await;
         }

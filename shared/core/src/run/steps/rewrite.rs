@@ -8,8 +8,9 @@
 //! So there are three kinds of storage: that of `cdk bootstrap`, that of cdkd (`Storage`), and the user's own
 //! (`OwnStorage`).
 //!
-//! The function reads the markers for [`stacks_to_redirect`], and puts them into `AssetStorages`. For each stack,
-//! `assets_of` then returns the redirections that `rewrite` applies.
+//! `functions/rewrite-template` reads the marker of each region that has [`stacks_to_redirect`], and puts the results
+//! into `AssetStorages`. For each stack, `AssetStorages::assets_of` then returns the redirections that `rewrite`
+//! applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,8 +64,8 @@ impl OwnStorage<'_> {
     }
 }
 
-/// Lists the stacks that have assets in the storage of `cdk bootstrap`. The markers of their regions decide where these assets go.
-/// There are none if the app stays with that storage.
+/// Lists the stacks that have assets in the storage of `cdk bootstrap`. The markers of their regions decide where these
+/// assets go. The list is empty if the app asks to keep using that storage (`useCdkBootstrapAssets`).
 pub fn stacks_to_redirect(assembly: &AssemblyDocument, account: &Account) -> Vec<RecordKey> {
     if assembly.use_cdk_bootstrap_assets {
         return Vec::new();
@@ -123,12 +124,14 @@ impl<'a> AssetStorages<'a> {
         Ok((redirections, Assets { files, images }))
     }
 
-    /// Checks that the installation publishes to all these buckets and repositories (requirement U5). An
-    /// assembly must not be able to write wherever the role of `publish-assets` can.
+    /// Checks that the installation may publish to all these buckets and repositories (requirement U5). The asset
+    /// manifest names the destinations. Without this check, an uploaded app could write to any bucket that the role of
+    /// `publish-assets` can write to.
     fn check_destinations<'d>(
         &self,
         destinations: impl Iterator<Item = (StorageKind, Destination<'d>)>,
     ) -> Result<()> {
+        // Each refused bucket or repository gets one error, which names its first asset.
         let mut refused = BTreeMap::new();
         for (kind, destination) in destinations {
             if !self.may_publish_to(kind, destination.storage) {
@@ -181,7 +184,7 @@ impl<'a> AssetStorages<'a> {
 pub struct RewrittenTemplates {
     /// The templates by their paths: that of the stack has the empty path, and those of nested stacks follow.
     pub documents: Vec<(StackPath, Vec<u8>)>,
-    /// The redirections, which know the references that were left unchanged.
+    /// The redirections that were applied. They now also list the references that were left unchanged.
     pub redirections: AssetRedirections,
     /// Warnings about references that look like those to assets but stay as they are.
     pub warnings: Vec<String>,
@@ -190,11 +193,12 @@ pub struct RewrittenTemplates {
 /// Redirects the references in the templates of a stack.
 ///
 /// # Errors
-/// Returns the errors of [`StackTree::unread`], and `InvalidAssembly` for a resource that ought to use an asset, by its metadata,
-/// but refers to something else in the same storage.
+/// Returns the errors of `BoundStack::tree`, and `InvalidTemplate` for a template that is not JSON. Returns
+/// `InvalidAssembly` if the metadata of a resource says that it uses an asset, but its reference matches none. An
+/// example is a Lambda function whose `S3Key` is in no asset manifest.
 pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<RewrittenTemplates> {
-    // The nested stacks get the stack id of their root. Only a template that splits its own id can notice
-    // that.
+    // The ids of new nested stacks do not exist yet, so every nested stack gets the `AWS::StackId` of its root here.
+    // Only a template that splits its own id can notice that.
     let tree = stack.tree(|_| stack.pseudo.stack_id.clone())?;
     let mut rewritten =
         RewrittenTemplates { redirections: redirections.clone(), ..RewrittenTemplates::default() };
@@ -206,7 +210,8 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
             Error::new(Code::InvalidTemplate, format!("the template of stack `{stack_name}` is not JSON"))
         })?;
         let outcome = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
-        // `missing_assets` are the references that ought to name an asset, by the metadata of their resource, but match none.
+        // A reference into the asset storage that matches no asset is left unchanged. That is an error if the metadata
+        // of the resource says that it uses an asset (`missing_assets`).
         for (id, reference) in outcome.missing_assets {
             let message = format!(
                 "the code or content of `{id}` is `{reference}`, which is not an asset of the assembly"
@@ -217,8 +222,8 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
                 .push(Error::new(Code::InvalidAssembly, message).hint(hint).location(&location));
         }
 
-        // `kept` are all references into the asset storage that match no asset, including the `missing_assets` ones. They were
-        // left unchanged.
+        // `kept` has all references that were left unchanged, such as an object that somebody has uploaded to the
+        // bootstrap bucket by hand. Each gets a warning.
         for (id, reference) in outcome.kept {
             rewritten.warnings.push(format!(
                 "`{id}` of stack `{stack_name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
@@ -231,8 +236,9 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
     Ok(rewritten)
 }
 
-/// Returns the values that are constant for the deploy in the template at a path. Secrets are not among them,
-/// nor is what only the deploy will know, such as the id of the stack.
+/// Returns the parameters and pseudo parameters of the template at `path` whose values are known before the deploy. The
+/// rewrite needs them to recognize a name such as `cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}`. `NoEcho`
+/// parameters are left out, and so is a value that only the deploy will know, such as `AWS::StackId`.
 fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &StackPath) -> Result<Constants> {
     let pseudo = &stack.pseudo;
     let stack_name = path.record_key(&stack.inputs.key).stack.flattened();

@@ -8,7 +8,8 @@
 //! 3. `after_handshake` adds the results of checking other stacks, unless the stack skips that check.
 //! 4. `among_other_stacks` follows if the run has several stacks.
 //!
-//! For the creates that start before the turn, it calls `before_turn` instead of the last three.
+//! A new stack may create resources *early*, while the stacks that it depends on are still deploying. For that plan,
+//! `resolve` calls `before_turn` instead of the last three methods.
 //!
 //! Most of the methods fill in the plan's `Coordination`, which says what the stack waits for, and what it keeps for
 //! other stacks.
@@ -33,8 +34,8 @@ use crate::timestamp::Timestamp;
 /// The facts from the AWS account that a plan needs besides the template and the record.
 #[derive(Default)]
 pub struct AccountFacts<'f> {
-    /// The resources of other stacks that may manage items of a list property, if the plan
-    /// [needs](Planned::needs_resources_of_others) them.
+    /// The resources of other stacks that may manage an item of a list property, such as a policy that is attached to a
+    /// role of this stack. The list is filled only if the plan [needs](Planned::needs_resources_of_others) it.
     pub resources_of_others: &'f [Resource],
     /// The resources that the stack has retained, that still exist, and that concern its plan.
     pub retained: RetainedInAws,
@@ -48,8 +49,11 @@ impl Planned {
     }
 
     /// Changes the plan so that it keeps the list items that other stacks manage, and reuses the resources that this
-    /// stack has retained. It also warns where the app gets an empty resource, although a retained one has the data
-    /// (`left_behind`).
+    /// stack has retained.
+    ///
+    /// A retained resource cannot always be reused. For example, a table was retained and is now added to the app again
+    /// without a fixed name. The plan then warns that the app gets an empty table, although the retained table has the
+    /// data (`left_behind`).
     #[must_use]
     pub fn with_facts(mut self, facts: AccountFacts<'_>) -> Self {
         for step in &mut self.plan.applies {
@@ -77,8 +81,9 @@ impl Planned {
             part.difference.withdrawn.retain(|withdrawal| !held_exports.contains(&withdrawal.name));
 
             for withdrawal in &mut part.difference.withdrawn {
-                // Another stack of the run has this export already. `Moves` lets the stacks of the run go on importing
-                // the name, while `NotExported` would make the handshake refuse the run.
+                // Another stack of the run has this export already, as when `VpcId` has moved from `Old` to `New`. The
+                // reason `Moves` lets the stacks of the run go on importing the name. With `NotExported`, the handshake
+                // would refuse the run.
                 if prepared.taken_over.contains(&withdrawal.name) {
                     withdrawal.why = Why::Moves;
                 }
@@ -106,30 +111,31 @@ impl Planned {
         self
     }
 
-    /// Returns the plan with what its stack has found in the records of other stacks, after it has announced its changes (the
-    /// [handshake](crate::protocol::handshake)).
+    /// Adds the results of the [handshake](crate::protocol::handshake) to the plan. In the handshake, the stack has
+    /// recorded its changes to imports and exports, and has then read the records of other stacks.
     #[must_use]
     pub fn after_handshake(mut self, handshake: HandshakeResult) -> Self {
         let plan = &mut self.plan;
         plan.warnings.extend(handshake.warnings);
-        // Through these exports, other stacks of the run use a removed resource until they are deployed themselves.
+        // For example, the plan replaces a queue whose URL is exported. The consumers in the run use the old queue
+        // until they are deployed themselves, so its delete has to wait for them.
         plan.coordination.exports_of_replaced = handshake.exports_of_replaced;
 
-        // Consumers use these values of exports without knowing the resources behind them, so the record has to
-        // remember the values.
+        // A value is *untraced* if a consumer uses it without knowing all resources behind it. The record has to
+        // remember such a value even after the export changes, so that later checks can search its text for deleted
+        // resources.
         if let Some(untraced) = handshake.untraced {
             plan.untraced = untraced;
         }
         self
     }
 
-    /// Returns the plan for a run with several stacks. If a resource turns out to be replaced, the old resource has
-    /// to stay until the other stacks are deployed.
+    /// Notes the steps that may replace a resource whose value another stack uses. If such a step turns out to be a
+    /// replacement, the old resource has to stay until the other stacks of the run are deployed.
     #[must_use]
     pub fn among_other_stacks(mut self) -> Self {
         let plan = &mut self.plan;
         for step in &plan.applies {
-            // The step may replace a resource whose value another stack uses.
             if step.may_be_held() {
                 plan.coordination.steps_replacing_held.push(step.id.clone());
             }
@@ -152,6 +158,7 @@ pub fn plan_destroy(
     let record = found.root.unwrap_or_else(|| Record::new(key));
     let mut plan = stack_plan::destroy(key, &record, &config.destroy()?.retained())?;
 
+    // Mark the deletes of resources that an export has referred to, because other stacks may use their values.
     Exposure::from_records(found.nested.values().chain([&record])).mark(&mut plan.deletes);
     plan.name_providers(routing);
     plan.warnings.extend(prepared.warnings);
