@@ -26,8 +26,13 @@ impl EarlierSelection {
         Ok(Self { run, document })
     }
 
-    /// Whether the run keeps its earlier selection. It does if it deploys an approved plan. Otherwise only a rollback
-    /// selects again, and a deploy whose zip is still the one that it read before it queued.
+    /// Whether the run keeps its earlier selection. A run selects again only in two cases:
+    ///
+    /// - It is a rollback.
+    /// - It deploys a zip that is still the one that it read before it queued. If a later upload has replaced the zip,
+    ///   selecting again would deploy another app.
+    ///
+    /// A run that deploys a saved plan always keeps its selection.
     pub async fn must_be_kept(&self, invocation: &Invocation, input: &DeployInput) -> Result<bool> {
         if self.document.config.deploy()?.guards.approved.is_some() {
             return Ok(true);
@@ -56,8 +61,8 @@ impl EarlierSelection {
         Ok(upload.version != self.document.upload.version)
     }
 
-    /// For a rollback of the last deploy: fails if another deploy has become the last one while the rollback was
-    /// queued.
+    /// Fails if another deploy has run while a rollback of the last deploy was queued. The rollback would otherwise
+    /// undo that newer deploy, which the user did not mean.
     pub fn check_last_deploy(&self, current_point: &RollbackPoint) -> Result<()> {
         let stacks = &self.document.config.deploy()?.stacks;
         // The earlier selection has stored its rollback point with the stacks that it restores.

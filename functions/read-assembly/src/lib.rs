@@ -54,7 +54,8 @@ struct Payload {
 
 /// See `statemachine/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    // For a large run, `with_wave_queue` completes the payload, and takes the lists that belong in the queue out of the response.
+    // A large run keeps its lists of stacks in a document. `with_wave_queue` completes the payload from that document,
+    // and moves the lists out of the response.
     with_wave_queue(payload, invocation, |payload, invocation| Box::pin(read_assembly(payload, invocation)))
         .await
 }
@@ -84,7 +85,9 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
     if let Some(earlier_selection) = &earlier_selection
         && earlier_selection.must_be_kept(&invocation, &input).await?
     {
-        return respond(&Response::without_stacks(earlier_selection.run.clone(), Vec::new(), Vec::new()));
+        // The `assembly.json` of the first call has the notices and warnings.
+        let (no_notices, no_warnings) = (Vec::new(), Vec::new());
+        return respond(&Response::without_stacks(earlier_selection.run.clone(), no_notices, no_warnings));
     }
 
     let rolls_back_last_deploy =
@@ -94,8 +97,8 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
         Found::NoTemplates(response) => return respond(&response),
     };
 
-    // After the next deploy, `previous` would mean a different run. So the input that a saved plan stores names the run
-    // and its stacks explicitly.
+    // A saved plan stores `input_json`, and may be deployed much later. By then, a rollback to `previous` could mean
+    // another run. So the stored input names the rollback point and its stacks explicitly.
     if let Some(rollback) = &origin.rollback {
         if rolls_back_last_deploy {
             input_json["stacks"] = rollback.changed_stack_names.clone().into();
@@ -133,7 +136,7 @@ struct Response {
     run: Run,
     levels: Vec<Vec<StackOfLevel>>,
     publish_only: bool,
-    /// The stacks that CloudFormation has to delete, because the run takes them over.
+    /// The CloudFormation stacks that an adoption deletes, or turns into proxy stacks, at its end.
     #[serde(rename = "cloudFormationStacks")]
     cloudformation_stacks: Vec<StackTreeIds>,
     /// The stacks that the run takes over from the separate `cdkd` command line tool (npm).

@@ -34,7 +34,7 @@ pub(crate) struct Expanded {
     user_macros: BTreeSet<String>,
     /// Whether a template or a part of one comes from S3.
     has_downloads: bool,
-    /// The stacks whose outputs are used in the URLs of such templates.
+    /// The stacks whose exports or outputs are used in the `TemplateURL` of a nested stack.
     producers: BTreeSet<RecordKey>,
 }
 
@@ -45,7 +45,8 @@ impl Expanded {
         !self.user_macros.is_empty() || self.has_downloads
     }
 
-    /// A renamed stack inherits parameter values from its old name. Fails if its macros ran without those values.
+    /// A renamed stack inherits parameter values from its old name, but its macros run before these values are known.
+    /// This fails if the macros have used the default of a parameter that inherits another value.
     pub fn check_inherited(&self, selection: &Selection, inherited: &InheritedParameters) -> Result<()> {
         for stack in &selection.stacks {
             let key = stack.key();
@@ -59,7 +60,9 @@ impl Expanded {
     }
 }
 
-/// Expands all templates of the selection. `expanded_by` is this execution, or the dry run of a saved plan, whose
+/// Completes all templates of the selection, unless the run only publishes assets.
+///
+/// `expanded_by` is normally this execution. In the deploy of a saved plan, it is the dry run that made the plan, whose
 /// results are then reused. See [`macros::expand`].
 pub(crate) async fn expand(
     invocation: &Invocation,
@@ -73,7 +76,7 @@ pub(crate) async fn expand(
         return Ok(expanded);
     }
 
-    let stacks = selection.stacks.iter_mut().filter(|stack| is_incomplete(stack));
+    let stacks = selection.stacks.iter_mut().filter(|stack| needs_macros_or_downloads(stack));
     let stack_results = concurrently(
         MAX_CONCURRENT_EXPANSIONS,
         stacks.map(|stack| expand_stack(invocation, run, expanded_by, stack, input)),
@@ -92,11 +95,12 @@ pub(crate) async fn expand(
     Ok(expanded)
 }
 
-fn is_incomplete(stack: &SelectedStack) -> bool {
+fn needs_macros_or_downloads(stack: &SelectedStack) -> bool {
     stack.has_macros() || stack.lacks_nested_templates() || stack.lacks_included_files()
 }
 
-/// Warns of each stack of the run whose outputs were used to find a nested template, because the run may change them.
+/// Warns if a `TemplateURL` uses an output of a stack that this run deploys. The nested template was found with the old
+/// value of the output, which the run may change.
 fn warn_of_outputs_in_template_urls(selection: &mut Selection, expanded: &Expanded) {
     for stack in selection.stacks.iter().filter(|stack| expanded.producers.contains(&stack.key())) {
         selection.warnings.push(format!(
@@ -108,7 +112,8 @@ fn warn_of_outputs_in_template_urls(selection: &mut Selection, expanded: &Expand
     }
 }
 
-/// Warns of each macro that has run and that a stack of the run provides, because the run may change it.
+/// Warns if a stack of this run provides a macro that has just run. The macro has run in its old version, which the run
+/// may change.
 fn warn_of_redeployed_macros(selection: &mut Selection, expanded: &Expanded) {
     if expanded.user_macros.is_empty() {
         return;
@@ -126,7 +131,8 @@ fn warn_of_redeployed_macros(selection: &mut Selection, expanded: &Expanded) {
     }
 }
 
-/// Completes the templates of one stack, in rounds.
+/// Completes the templates of one stack, in rounds. For example, the first round expands a macro, whose result has a
+/// nested stack. The second round downloads the template of that nested stack, and the third finds nothing missing.
 async fn expand_stack(
     invocation: &Invocation,
     run: &Run,
@@ -187,7 +193,7 @@ async fn expand_stack(
             expanded.has_downloads = true;
         }
 
-        // These templates have had all their included files inserted, and only have to be put into the stack.
+        // The core has inserted the `AWS::Include` files of earlier rounds into these templates.
         for (path, template) in missing.with_files_included {
             stack.set_expanded(&path, template)?;
         }
@@ -218,8 +224,8 @@ async fn run_macros(
     let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, expansions).await)?;
     for ((path, expansion), template) in missing.expansions.iter().zip(results) {
         expanded.user_macros.extend(expansion.user_macros().map(str::to_owned));
-        // If the result may depend on parameter values, `keep_in` stores the request in its `Metadata`, so that a
-        // deploy can confirm the result.
+        // The result may depend on parameter values that are known only during the deploy. `keep_in` then stores the
+        // request in the `Metadata` of the result, so that the deploy can confirm the result with the real values.
         stack.set_expanded(path, expansion.keep_in(template))?;
     }
     Ok(())
@@ -253,7 +259,10 @@ async fn read_imports_of_template_urls(
     reads: &Reads,
 ) -> Result<Imported> {
     let view = View::before_task(invocation, run, &input.options);
-    let imported = view.import(key, reads, &PlannedStacks::default(), &DroppedExports::new()).await;
+    // No stack is planned yet, so all values are those from before this run.
+    let no_planned_stacks = PlannedStacks::default();
+    let no_dropped_exports = DroppedExports::new();
+    let imported = view.import(key, reads, &no_planned_stacks, &no_dropped_exports).await;
     imported.map_err(|error| {
         error.hint("the `TemplateURL` of a nested stack needs this value before the deploy starts, so first deploy the \
             stack that provides it")

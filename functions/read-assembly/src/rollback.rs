@@ -8,9 +8,11 @@
 //! The log lists the runs of the whole installation, each with a summary of its stacks and their dependencies. A
 //! history belongs to one stack, and each of its entries names the revision that the stack had before a run.
 //!
-//! For example, run 7 has deployed `Api`, and run 8 has changed it and added `Jobs`. A rollback to the point before run 8
-//! deploys the revision that `Api` had then, and destroys `Jobs`. Run 8 is the *target*. If incomplete runs on the same
-//! stacks came directly before it, they and the target are the *attempts* of one deploy, and count as one run.
+//! For example, run 7 has deployed `Api`, and run 8 has changed it and added `Jobs`. A rollback to the point before
+//! run 8 deploys the revision that `Api` had then, and destroys `Jobs`. Run 8 is the *target*.
+//!
+//! A deploy may have taken several runs, for example two that failed and a third that succeeded. If incomplete runs on
+//! the same stacks came directly before the target, they and the target are *attempts*, and count as one run.
 //!
 //! Start at `read_stacks`. This file only reads: the core's `RollbackScope` makes the decisions.
 
@@ -50,7 +52,8 @@ use crate::templates::Descriptions;
 /// What a rollback needs besides the templates.
 pub(crate) struct Rollback {
     pub point: RollbackPoint,
-    /// The names of the stacks that have changed since the point. It lacks those that join only because of a move.
+    /// The names of the stacks that have changed since the point. A stack that joins the rollback only because of a
+    /// move is not listed.
     pub changed_stack_names: Vec<String>,
     pub stacks: RollbackStacks,
 }
@@ -69,7 +72,7 @@ pub(crate) async fn report_of_alarm_rollback(invocation: &Invocation, run: &Run)
 }
 
 /// Returns the stacks as they were at the point that `rollback_to` names: their templates (`Descriptions`), and the
-/// settings with which each takes part in the run (`Members`).
+/// settings with which each takes part in the run (`Members`). This clears `input.stacks`.
 pub(crate) async fn read_stacks(
     invocation: &Invocation,
     input: &mut DeployInput,
@@ -113,11 +116,14 @@ pub(crate) async fn read_stacks(
     Box::pin(check_owners(invocation, &stacks, &resources_by_stack)).await?;
 
     notices.extend(notice_of_lost_data(stacks.values()));
+    // A summary has the order of its run, and also the dependencies from before that run. These earlier dependencies
+    // apply only if the rollback returns to before the target.
+    let earlier_order = if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() };
     let (_, summary_of_last_attempt) = &attempts.last;
     let mut rollback = RollbackStacks {
         stacks_to_destroy: Vec::new(),
         resources_by_stack,
-        earlier_order: if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() },
+        earlier_order,
         order: summary_of_last_attempt.order(),
         notices,
         warnings,
@@ -147,8 +153,11 @@ async fn notices_of_target<'l>(
         )]);
     }
 
-    // If the attempts have already undone their changes, the notice names the deploy that is live, and a command to roll that
-    // back. An input with `--allow-data-loss` refuses the loss of all other data, so that command gets `Refuse` too.
+    // For example, the last deploy has failed and rolled itself back, so there is nothing to undo. The notice then
+    // names the deploy that is live, and a command to roll that deploy back.
+    //
+    // `--allow-data-loss` allows the loss of the named resources only. The command in the notice must not allow more,
+    // so it gets `Refuse` in that case.
     let on_data_loss =
         if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
     match Box::pin(attempts.notice_of_live_release(named, on_data_loss, log, &invocation.state)).await? {
@@ -170,7 +179,8 @@ fn existing_resources_of_input(
     given_resources
 }
 
-/// Describes the stacks that existed at the rollback point. The others are added to `rollback` as stacks to destroy.
+/// Returns the templates and settings of the stacks that existed at the rollback point. The other stacks are added to
+/// `rollback` as stacks to destroy. `rollback` also gets the notices about each stack.
 fn describe_stacks(
     scope: &RollbackScope<'_>,
     stacks: BTreeMap<RecordKey, StackToRestore>,
@@ -179,7 +189,7 @@ fn describe_stacks(
     let mut descriptions = Descriptions::new();
     let mut members = Members::new();
 
-    for (key, StackToRestore { record, revision, entries_to_undo: rolled_back }) in stacks {
+    for (key, StackToRestore { record, revision, entries_to_undo }) in stacks {
         let Some(revision) = revision else {
             rollback.notices.push(format!(
                 "{key} did not exist yet at the point that the rollback returns to, so the \
@@ -200,12 +210,12 @@ fn describe_stacks(
         rollback.notices.extend(notice_of_lookups(&key, &revision));
         descriptions.insert(key.clone(), revision.description());
 
-        // Revisions do not store a stack's alarms and expiry date. The history entry of the run that removed the stack
-        // does. It is the first undone entry without a revision.
+        // A removed stack has no record any more, and its revision has neither its alarms nor its expiry date. Both are
+        // in the history entry of the run that removed the stack, which is the first entry without a revision.
         let mut member = member_settings(scope, &key, &record, revision);
         if is_created_again
             && let Some((_, removal)) =
-                rolled_back.into_iter().find(|(_, stored)| stored.entry.revision.is_none())
+                entries_to_undo.into_iter().find(|(_, stored)| stored.entry.revision.is_none())
         {
             member.rollback_triggers = removal.rollback_triggers;
             member.expires_at = removal.expires_at.map(Timestamp::from_millis);
@@ -236,6 +246,7 @@ async fn select_stacks(
         }
     }
 
+    // A destroy deletes the history of a stack. If the record is gone too, the stack cannot be brought back.
     for key in scope.without_history() {
         if !invocation.state.records().has_record_or_journal(&key).await? {
             warnings.push(scope.warning_of_excluded_stack(&key, "cdkd no longer manages it"));
@@ -276,27 +287,27 @@ async fn decide_for_stack(
 ) -> Result<StackDecision> {
     let revisions = invocation.state.revisions(key);
 
-    // The entries of the stack's history that the rollback undoes, the oldest first.
-    let undone_entries = scope.entries_to_undo(key, history)?;
-    let Some(first_undone) = undone_entries.first() else { return Ok(StackDecision::Unchanged) };
+    // These keys name the entries of the stack's history that the rollback undoes, the oldest first.
+    let keys_to_undo = scope.entries_to_undo(key, history)?;
+    let Some(first_undone) = keys_to_undo.first() else { return Ok(StackDecision::Unchanged) };
 
-    let entry_reads = undone_entries.iter().map(|entry_key| async move {
+    let entry_reads = keys_to_undo.iter().map(|entry_key| async move {
         Ok::<_, Error>((entry_key.clone(), revisions.read_entry(entry_key).await?))
     });
-    let (revision, rolled_back, tree) = futures::join!(
+    let (revision, entries_to_undo, tree) = futures::join!(
         read_revision_to_restore(invocation, key, history, first_undone),
         try_concurrently(IN_FLIGHT, entry_reads),
         invocation.state.records().tree(key, &[])
     );
-    let rolled_back = rolled_back?;
+    let entries_to_undo = entries_to_undo?;
     let stored_record = tree?.merged();
     let is_on_record = stored_record.is_some();
     let record = stored_record.unwrap_or_else(|| Record::new(key));
-    if let Some(warning) = scope.exclusion(key, &record, &rolled_back) {
+    if let Some(warning) = scope.exclusion(key, &record, &entries_to_undo) {
         return Ok(StackDecision::Excluded(warning));
     }
 
-    // This error comes only now, because an excluded stack needs no revision.
+    // An excluded stack needs no revision, so a failed read of the revision becomes an error only here.
     let revision = revision?;
     // The history was listed before the record was read. If a deploy has added an entry in between, the two are
     // inconsistent.
@@ -313,12 +324,16 @@ async fn decide_for_stack(
     if is_absent_then_and_now {
         return Ok(StackDecision::Unchanged);
     }
-    if first_undone.before == Before::New && had_predecessor(invocation, scope, key, first_undone).await? {
+
+    // For example, `Db` was deployed, destroyed, and created again by a run that is to be undone. The destroy has
+    // deleted the history of the first `Db`, so cdkd cannot tell whether `Db` existed at the point.
+    let was_created_since_point = first_undone.before == Before::New;
+    if was_created_since_point && had_predecessor(invocation, scope, key, first_undone).await? {
         let why = "that deploy created the stack, but an older stack had the same name, so cdkd cannot tell what \
          to return to. The stack stays as it is; destroy it yourself if you do not need it";
         return Ok(StackDecision::Excluded(scope.warning_of_excluded_stack(key, why)));
     }
-    Ok(StackDecision::RollBack(Box::new(StackToRestore { record, revision, entries_to_undo: rolled_back })))
+    Ok(StackDecision::RollBack(Box::new(StackToRestore { record, revision, entries_to_undo })))
 }
 
 /// Reads the revision that the stack had before `first_undone`. Returns `None` if the stack did not exist then.
@@ -336,13 +351,14 @@ async fn read_revision_to_restore(
         return Err(revision_is_gone(key, first_undone, last_available));
     };
 
-    // A stack gets an empty revision while it is pruned, and then counts as absent. One whose resources were all forgotten
-    // (taken out of the template without a delete) still exists.
+    // A prune deploys an empty template, so an empty revision usually means that the stack was gone. But a revision is
+    // also empty if all its resources were *forgotten* (taken out of the template without a delete). That stack exists.
     let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
     Ok(exists.then_some(revision))
 }
 
-/// Returns the last deploy before `first_undone` whose preceding revision is still stored.
+/// Returns the last deploy before `first_undone` whose preceding revision is still stored. The error about a missing
+/// revision mentions that deploy.
 async fn last_deploy_with_stored_revision<'h>(
     invocation: &Invocation,
     key: &RecordKey,
@@ -378,19 +394,23 @@ async fn had_predecessor(
     Ok(false)
 }
 
-/// If a resource move between stacks is unfinished, adds the other stack of the move, with its current revision.
+/// Adds the stacks that the rollback needs because of a move, although their histories show no change. They join with
+/// their current revisions.
 async fn add_other_stacks_of_moves(
     invocation: &Invocation,
     stacks: &mut BTreeMap<RecordKey, StackToRestore>,
     scope: &RollbackScope<'_>,
 ) -> Result<()> {
+    // For example, a run has recorded the move of a table from `Api` to the new stack `Data`, and has failed before it
+    // deployed `Data`. Then `Data` has the table, but no history entry.
     for key in scope.missing_partners(stacks) {
         if let Some(stack) = read_with_current_revision(invocation, &key).await? {
             stacks.insert(key, stack);
         }
     }
 
-    // A source is a stack from which a rolled-back run has moved the resources `ids`, but that has no history entry of that run.
+    // A *source* is a stack from which a run that is to be undone has moved the resources `ids`. Earlier versions of
+    // cdkd wrote no history entry for a source whose deploy never started.
     for (key, ids) in scope.missing_sources(stacks) {
         // The source stack joins only if its template declares all resources that move back. Otherwise they would be
         // deleted.
@@ -421,7 +441,8 @@ async fn read_with_current_revision(
     Ok(Some(StackToRestore { record, revision, entries_to_undo: Vec::new() }))
 }
 
-/// Refuses to bring back a stack whose name CloudFormation has by now, or a retained resource that another stack has taken over.
+/// Refuses to create a stack again if CloudFormation has since deployed a stack of that name. Also refuses to reuse a
+/// retained resource that another stack has taken over.
 async fn check_owners(
     invocation: &Invocation,
     stacks: &BTreeMap<RecordKey, StackToRestore>,
@@ -429,8 +450,10 @@ async fn check_owners(
 ) -> Result<()> {
     let stacks_to_recreate =
         stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());
-    // `None` stands for a stack without a record, which makes the check ask CloudFormation about it.
-    let stacks_to_recreate: Records = stacks_to_recreate.map(|(key, _)| (key.clone(), None)).collect();
+    // The check asks CloudFormation only about stacks that cdkd has not deployed, such as a stack without a record.
+    let no_record: Option<Record> = None;
+    let stacks_to_recreate: Records =
+        stacks_to_recreate.map(|(key, _)| (key.clone(), no_record.clone())).collect();
     Error::all(owners::refusals_of_cloudformation_stacks(invocation, &stacks_to_recreate).await?)?;
 
     let mut resources_to_reuse = Vec::new();
@@ -450,18 +473,20 @@ fn member_settings(
 ) -> Member {
     let mut member = Member {
         assets: revision.assets,
-        // The stack is not locked yet. The run fails if its record names another revision once it is.
+        // The stack is not locked yet, so another deploy may still come in between. This run then fails, because the
+        // record names another revision when it is read under the lock.
         expected_revision: Some(named_revision(Some(record))),
         restored_parameters: Some(revision.parameters),
         ..Member::new(StackReason::Chosen, key, record)
     };
 
+    // A stack that is created again has no record that names its app.
     if record.is_new() {
         member.app = revision.app;
     }
-    // A revision does not store the stack's dependencies, but the summary of the target run does. `needs_of` has those
-    // of that run, for a point after it. `depended_on` has those from before the run whose values the stack did not
-    // use.
+    // A revision does not store the stack's dependencies, but the summary of the target run does. For a point after
+    // that run, `needs_of` returns the dependencies that the stack had in the run. For a point before it, `depended_on`
+    // has the earlier dependencies that no import reveals, such as those from `addDependency`.
     if !scope.point.is_before {
         member.depends_on.extend(scope.summary.needs_of(key));
     } else if let Some(stack) = scope.summary.stack(key) {

@@ -2,13 +2,13 @@
 //! which maps export names to their stacks, and `references.json`, which has an *extract* of each record with its
 //! imports and exports. They save a run from reading all records.
 //!
-//! Writes and deletes of `state.json` reach it through EventBridge and a queue. It reads the record as it is
-//! now, so events may come twice, late, in any order, or because cdkd itself wrote the record (requirement F4). For
-//! a whole batch it reads and writes the documents of each region only once. The requests `{"region": …}` and
-//! `{"all": true}` create both documents anew.
+//! Writes and deletes of `state.json` reach this function through EventBridge and a queue. An event only says which
+//! record to read, and the record is read as it is now. So events may come twice, late, in any order, or because cdkd
+//! itself wrote the record (requirement F4). The events of a batch are handled together, region by region. The requests
+//! `{"region": …}` and `{"all": true}` create both documents anew.
 //!
-//! A `ExtractRead` is the key of a record, its `ETag`, and its extract or the error of reading it. A record that does not
-//! exist has no `ExtractRead`.
+//! An `ExtractRead` is the key of a record, its `ETag`, and its extract or the error of reading it. A record that does
+//! not exist has no `ExtractRead`.
 
 mod events;
 
@@ -47,8 +47,8 @@ pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
     Ok(with_warnings(rebuild(region.as_ref(), &invocation).await?, &warnings))
 }
 
-/// Updates the documents for the records that the events name. Returns the messages whose record or index
-/// could not be read, so that the queue delivers them again.
+/// Updates the documents for the records that the events name. Returns the messages that the queue has to deliver
+/// again, because their record could not be read, or the documents of their region could not be updated.
 async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> {
     let messages_by_record = events::messages_by_record(event, &invocation.settings.prefix);
     let mut failed_messages: BTreeSet<String> = BTreeSet::new();
@@ -80,6 +80,7 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
     }
 
     let mut response = SqsBatchResponse::default();
+    // An event that came without the queue has an empty message id.
     response.set_failures(failed_messages.into_iter().filter(|id| !id.is_empty()));
     match first_error {
         // An event that came without the queue has no message to report, so the invocation fails.
@@ -118,15 +119,18 @@ fn possibly_lost_stacks(keys: &[RecordKey], record_reads: &[ExtractRead]) -> BTr
     let mut stacks: BTreeSet<RecordKey> =
         deleted_keys(keys, record_reads).iter().map(root_stack_of).collect();
     for (key, etag, extract) in record_reads {
-        // `read_extracts` returns no `ETag` for a readable record that somebody else has overwritten, and in a few other cases.
-        if etag.is_none() && extract.is_ok() {
+        // `read_extracts` returns a readable record without its `ETag` if it may not be the version that cdkd wrote
+        // last. The same happens for a record at the old location of format version 1, which is not lost.
+        let may_be_overwritten = etag.is_none() && extract.is_ok();
+        if may_be_overwritten {
             stacks.insert(root_stack_of(key));
         }
     }
     stacks
 }
 
-/// Updates both documents of a region for some of its records. Returns those records, and whether the documents were written.
+/// Updates both documents of a region for the records `keys`. Returns what was read of these records, and the error if
+/// a document could not be updated.
 async fn update_region(
     region: &Region,
     keys: &[RecordKey],
@@ -134,7 +138,7 @@ async fn update_region(
 ) -> (Vec<ExtractRead>, Result<()>) {
     let (record_reads, indexed_names) = update_index(region, keys, invocation).await;
 
-    // The other document is updated even if the index cannot be written.
+    // `references.json` is updated even if the index cannot be written.
     let deleted = deleted_keys(keys, &record_reads);
     let references = invocation
         .catalog
@@ -169,7 +173,8 @@ async fn update_index(
         .change(region, async |index| {
             record_reads = Some(read_and_update_entries(index, keys, invocation).await);
 
-            // An entry whose producer is in another region has a name, but no import can use it.
+            // `lookup` skips an entry whose producer is in another region. No import can use such an entry, so its name
+            // counts as missing.
             indexed_names =
                 index.names().filter(|name| index.lookup(name).is_some()).map(String::from).collect();
             Ok(())
@@ -187,8 +192,9 @@ async fn update_index(
 /// Adds the exports that `references.json` has but the index lacks. If the index was lost, this covers all stacks of
 /// the region.
 ///
-/// It may instead be `references.json` that is wrong, if an older read has overwritten a newer one. So its entry is
-/// corrected if the record has another `ETag` or is gone. Otherwise every batch would read that record again.
+/// The index may be right, and `references.json` outdated. For example, a stack has removed an export, and a slow
+/// invocation has then written an older extract that still has the export. So the extract is corrected if its record
+/// has another `ETag` or is gone. Otherwise every batch would read that record again.
 async fn complete_index(
     region: &Region,
     unindexed_records: &[UnindexedRecord],
@@ -209,6 +215,7 @@ async fn complete_index(
             let mut record_reads = read_and_update_entries(index, &keys, invocation).await;
 
             deleted.extend(deleted_keys(&keys, &record_reads));
+            // A read without an `ETag` cannot correct `references.json`, which stores only extracts with an `ETag`.
             record_reads.retain(|(key, etag, _)| {
                 etag.is_some() && etag.as_ref() != etags_in_references.get(key).copied()
             });
@@ -243,7 +250,7 @@ async fn read_and_update_entries(
             extracts_by_key.push((key, Some(extract)));
         }
     }
-    // A record without an extract loses its entries.
+    // A deleted record is passed without an extract, and so loses its entries.
     extracts_by_key.extend(deleted.iter().map(|key| (key, None)));
 
     index.update(&extracts_by_key);
@@ -285,8 +292,9 @@ async fn rebuild_region(region: &Region, invocation: &Invocation) -> Result<Valu
             // that imports one of them would then scan all records, and fail on this one.
             let mut records = Vec::new();
             for (key, _, extract) in &record_reads {
-                // The third item is the `ETag` of the record, which is optional.
-                records.push((key, extract.as_ref().map_err(Clone::clone)?, None));
+                // An entry of the index may have the `ETag` of its record, but does not need one.
+                let no_etag = None;
+                records.push((key, extract.as_ref().map_err(Clone::clone)?, no_etag));
             }
 
             *index = Index::rebuild(region, records);

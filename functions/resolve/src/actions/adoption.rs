@@ -31,7 +31,7 @@ pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Re
     let as_dry_run = Run { dry_run: true, ..run.clone() };
     let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
     let plan = Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, stacks)).await?;
-    // This reads what the checks need, and runs them. Despite its name, it is not the action `survey`.
+    // The checks need facts from the account, such as the importers of exports. This reads them, and runs the checks.
     survey_and_judge(reader, &view, &plan, Timing::PredictedValue).await?.check()?;
     Ok(run.clone().into())
 }
@@ -46,13 +46,16 @@ pub(crate) async fn survey(
 ) -> Result<SurveyResponse> {
     let (config, earlier_survey) =
         futures::try_join!(reader.config(run), reader.adoption_survey_so_far(run))?;
-    // Only the readings of earlier invocations are kept. Each invocation finds the obstacles and warnings anew.
+    // The *readings* are what earlier invocations have read of the resources from AWS. Only they are kept, and each
+    // invocation finds the obstacles and warnings anew from them.
     let readings = earlier_survey.map(|earlier_survey| earlier_survey.readings).unwrap_or_default();
     let mut survey = Survey { execution: run.execution.clone(), readings, ..Survey::default() };
 
-    // A quarter of the remaining time is kept free.
-    let resources = AdoptedResources::new(reader, reader.time_left() / 4);
+    // No read goes on into the last quarter of the time, so that the survey can still be written.
+    let reserve = reader.time_left() / 4;
+    let resources = AdoptedResources::new(reader, reserve);
 
+    // Nothing is locked yet, so the records are read as in a dry run. An error of the plan becomes another obstacle.
     let as_dry_run = Run { dry_run: true, ..run.clone() };
     let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
     let mut obstacles = config.deploy()?.refusals_as_errors();
@@ -73,14 +76,16 @@ pub(crate) async fn survey(
         }
     }
 
+    // CloudFormation returns non-ASCII characters as question marks. `texts` has the original texts, which the function
+    // `adopt` restores before it updates a stack.
     let adopted = config.deploy()?.stacks.iter().filter_map(|stack| stack.adopted.as_ref());
     survey.texts = adopted.flat_map(|stack| stack.texts.iter().cloned()).collect();
     survey.obstacles = obstacles.iter().flat_map(Error::each).map(Cause::from).collect();
     Ok(SurveyResponse { done: true, run: writer.write_document(run, &survey).await? })
 }
 
-/// Reads the resources of a stack in rounds, because one may be needed to find another. Returns
-/// `false` if the next invocation has to go on.
+/// Reads the resources of a stack in rounds, because the identifier of a resource may need an attribute of another
+/// resource. Returns `false` if the time has run out, and the next invocation has to go on.
 ///
 /// What it finds is added to `survey` and `obstacles`.
 async fn survey_stack(
@@ -93,6 +98,7 @@ async fn survey_stack(
     let readings = survey.readings.remove(&id_in_run(key)).unwrap_or_default();
     // `new` returns `None` for a stack that the run does not adopt, which has nothing to read.
     let Some(mut stack_survey) = StackSurvey::new(deployment, readings)? else { return Ok(true) };
+    let has_own_role = deployment.stack.stack.inputs.config.role.is_some();
     let mut has_time_left = true;
     while has_time_left {
         let reads = stack_survey.next_reads();
@@ -104,8 +110,8 @@ async fn survey_stack(
             match models {
                 Some(Ok(models)) => stack_survey.store_read_result(&read.id, models),
                 // The stack's own role may be the only one allowed to read the resource, and this function cannot
-                // assume it.
-                Some(Err(_)) if deployment.stack.stack.inputs.config.role.is_some() => {}
+                // assume that role. So a failed read is no obstacle.
+                Some(Err(_)) if has_own_role => {}
                 Some(Err(refused)) => obstacles.push(unreadable_resource_error(key, read, &refused.message)),
                 // The time ran out before this resource was read.
                 None => has_time_left = false,

@@ -31,33 +31,36 @@ pub(crate) async fn deploy(
     let plan = match Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await {
         Ok(plan) => plan,
         Err(error) => {
-            // A refusal from an earlier step takes precedence, because a real deploy would have stopped there.
+            // For example, `read-assembly` has found that CloudFormation has deployed a stack. A real deploy would have
+            // stopped there, so that refusal takes precedence over the error of the plan.
             Error::all(task.refusals_as_errors())?;
             return Err(error);
         }
     };
 
-    let survey = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
-    let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
-    // `survey` has what the checks need from outside the plan. This is another survey: the result of the action
-    // `survey`, which reads the resources of an adoption.
+    // The checks need facts from outside the plan, such as which stacks import an export.
+    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
+    let verdict = Box::pin(judge_with_review(reader, &account_facts, &plan)).await;
+    // In an adoption, the action `survey` has read the live resources before, and may have left warnings.
     let adoption_survey = reader.adoption_survey(run).await?;
     let constructs = reader.constructs(run).await?;
     let (plan, mut objections) = plan.with_verdict(verdict, &constructs);
-    objections.notices.extend(survey.notice_of_failed_reads());
+    objections.notices.extend(account_facts.notice_of_failed_reads());
 
-    // Save the plan with what it was based on, so that a later deploy of it can tell whether it is outdated.
+    // `read-assembly` has decided whether the plan is saved. A saved plan has the *basis* of each stack, which is what
+    // its plan was made from. A later deploy compares that with its own basis, to tell whether the plan is outdated.
     let mut plan_id = None;
     if let Some(mut plan_to_save) = task.to_save.clone() {
-        let bases = plan.bases(&survey.external_state());
+        let bases = plan.bases(&account_facts.external_state());
         plan_to_save.stacks = bases.into_iter().map(|(key, basis)| (id_in_run(&key), basis)).collect();
         plan_id = Some(writer.save_plan(&plan_to_save).await?);
     }
 
-    let shown = plan.views(&survey.external_state());
+    let shown = plan.views(&account_facts.external_state());
     let mut plans: Vec<PlanDocument> =
         plan.into_deployments().map(|deployment| deployment.planned.document(&run.execution)).collect();
-    // A property that is secret now may have had a plain value before, which the plans must not show.
+    // For example, a password was plain text in the last deploy, and is a dynamic reference now. The plans must not
+    // show the old value.
     mask_earlier_secrets(&mut plans);
 
     let findings = Findings {
@@ -68,7 +71,8 @@ pub(crate) async fn deploy(
         refusals: objections.refusals,
         plan_id,
     };
-    let Report { response, result, text } = findings.into_report(run, &config, None);
+    let no_destroy_outlook = None;
+    let Report { response, result, text } = findings.into_report(run, &config, no_destroy_outlook);
     writer.write_dry_run(run, &result, text).await?;
 
     if task.options.fail {
@@ -88,18 +92,21 @@ pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Resu
     reader.refuse_lost_records(&config.stacks()).await?;
     let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
     let view = reader.view_without_cloudformation();
-    let survey = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
-    let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
+    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
+    let verdict = Box::pin(judge_with_review(reader, &account_facts, &plan)).await;
 
     let refusals = verdict.refusals.iter().map(|refusal| Cause::from(&refusal.error)).collect();
     let outlook = DestroyOutlook::new(plan.stacks.iter().map(StackPlan::plan), refusals);
-    let to_plan_document = |stack: &StackPlan| PlanDocument::new(&run.execution, stack.plan().clone(), None);
+    let to_plan_document = |stack: &StackPlan| {
+        let no_outputs = None;
+        PlanDocument::new(&run.execution, stack.plan().clone(), no_outputs)
+    };
     let findings = Findings {
         plans: plan.stacks.iter().map(to_plan_document).collect(),
-        shown: plan.views(&survey.external_state()),
+        shown: plan.views(&account_facts.external_state()),
         notices: verdict.notices,
-        // Unlike a deploy, a destroy saves no plan. A later destroy with this id is refused if it would do anything
-        // else.
+        // Unlike a deploy, a destroy saves no plan. A later destroy that is given this id plans again, and is refused
+        // if its plan differs from this one.
         plan_id: verdict.plan_id,
         ..Findings::default()
     };

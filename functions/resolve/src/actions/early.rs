@@ -41,6 +41,7 @@ pub(crate) async fn plan_round(
         ));
     };
 
+    // The early creates are over once all producers have succeeded, or one has failed.
     let producers = reader.producers(run, &early_start).await?;
     if early_start.is_over(&producers) {
         return Ok(EarlyResponse { planned: false, stack });
@@ -75,8 +76,9 @@ pub(crate) async fn plan_round(
         early_start.keep_only_early_creates(&mut deployment);
         let planned = deployment.planned.before_turn(prepared_stack);
 
-        // In the handshake, the stack writes into its state record which values it is about to import. It removes no
-        // exports, so it does not matter which other stacks are passed as members of the run.
+        // In the *handshake*, the stack writes into its state record which values it is about to import. The stacks of
+        // the run matter there only for exports that are withdrawn, and a new stack withdraws none. So all stacks are
+        // passed, although `turn` leaves the unchanged stacks out.
         let intent = DeployIntent { planned: &planned, config: config.deploy()?.stack(&key)? };
         (_, stack) = Box::pin(writer.deploy_handshake(
             run,
@@ -88,7 +90,9 @@ pub(crate) async fn plan_round(
         ))
         .await?;
         writer.write_history_entry(&key, history_entry.as_ref()).await?;
-        plan = Some(PlanDocument::new(&run.execution, planned.into_plan(), None));
+        // The outputs of the stack are planned only in its turn.
+        let no_outputs = None;
+        plan = Some(PlanDocument::new(&run.execution, planned.into_plan(), no_outputs));
     }
 
     let round = EarlyPlan::count(&stack);

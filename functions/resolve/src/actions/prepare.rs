@@ -45,7 +45,9 @@ pub(crate) async fn deploy(
 }
 
 /// Plans and checks a destroy. It then withdraws the exports of all stacks, and looks for consumers outside the run.
-/// Otherwise a later stack might be refused after the first ones are gone.
+///
+/// That happens for all stacks before the first delete. Otherwise a destroy of `App` and `Network` could delete `App`,
+/// and only then be refused because a third stack imports from `Network`.
 pub(crate) async fn destroy(
     reader: &Reader,
     writer: &Writer,
@@ -69,10 +71,12 @@ pub(crate) async fn destroy(
             .insert(id_in_run(&stack.key()), PreparedStack { warnings, ..PreparedStack::default() });
     }
 
+    // No stack of a destroy takes the name of an export from another stack.
+    let no_dropped_exports = DroppedExports::new();
     let prepared = Prepared {
         locks: reader.known_locks(run),
         moves: plan.moves.decided,
-        ..Prepared::new(&run.execution, &DroppedExports::new(), prepared_stacks)
+        ..Prepared::new(&run.execution, &no_dropped_exports, prepared_stacks)
     };
 
     let run = writer.write_document(run, &prepared).await?;

@@ -36,13 +36,14 @@ pub(crate) async fn deploy(
     if let Some(error) = reader.failure_of_assets(run, stack).await? {
         return Err(error);
     }
-    // While a run watches alarms, the new outputs of earlier stacks are not in their state records yet, so they come as
-    // `unpublished_outputs`. `prepared` is `None` if the run has skipped the step `prepare`.
+    // While a run watches alarms, the new outputs of earlier stacks are not in their state records yet. They come as
+    // `unpublished_outputs` instead. `prepared` is `None` if the run has skipped the step `prepare`.
     let TurnDocuments { config, prepared, watches_alarms, staged: unpublished_outputs } =
         reader.turn_documents(run, stack).await?;
 
     let prepared = prepared.as_deref();
-    // A dropped export is one whose name another stack of the run may take.
+    // A *dropped* export is one that a stack of the run removes, so that another stack may take its name. For example,
+    // the export `VpcId` moves from `Old` to `New`.
     let mut dropped_exports = prepared.map(Prepared::dropped).unwrap_or_default();
     let mut prepared_stack = prepared.map(|prepared| prepared.for_stack(&stack.key())).unwrap_or_default();
     let mut deployment = Box::pin(plan_alone(
@@ -62,8 +63,8 @@ pub(crate) async fn deploy(
         return Err(cancellation::error().detail("outcome", UnfinishedState::NotStarted.name()));
     }
 
-    // `prepare` has checked the run and added it to the log of deploys, and `enforce` fails if the new plan goes
-    // beyond what was checked. If the run has skipped that step, both happen here.
+    // Usually `prepare` has checked the run, and added it to the log of deploys. `enforce` then only fails if the new
+    // plan goes beyond what was checked. A run of one stack may have skipped `prepare`, and is checked and logged here.
     let mut summary_to_log = None;
     if prepared.is_some() {
         prepared_stack.enforce(&mut deployment)?;
@@ -73,28 +74,33 @@ pub(crate) async fn deploy(
         (deployment, prepared_stack) = Box::pin(judge_alone(reader, plan)).await?;
     }
 
+    // `unplanned` has what the plan was made from, such as the record and the settings of the stack.
     let Deployment { stack: unplanned, mut planned } = deployment;
-    // CloudFormation allows one owner for an export name, so the proxy stack has to know which exports come from other stacks.
+    // CloudFormation allows one owner for an export name. So the proxy stack of `New` can get `VpcId` only after the
+    // name has left the proxy stack of `Old`.
     planned.note_arriving_exports(&dropped_exports);
     dropped_exports.extend(planned.dropped());
     // Add to the plan what the checks of the run have decided about this stack.
     planned = planned.at_turn(prepared_stack, settings::now());
 
-    // In the handshake, the stack writes its new imports and withdrawals into its record, and then checks other records for conflicts.
-    // An idle stack skips it: its imports are already recorded, no export changes, and no step can use an imported value.
+    // In the *handshake*, the stack writes its new imports and withdrawn exports into its record, and then checks the
+    // records of other stacks for conflicts. A stack skips that if its plan cannot affect another stack, or depend on
+    // one. For example, it has no imports or exports, and only changes the code of a function.
     let mut stack = stack.clone();
     if !unplanned.can_skip_handshake(&planned) {
         let intent = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
-        // Unchanged stacks get no turn and keep their imports, so the handshake treats them as outside of the run.
-        let members = stacks_with_turns(&config, prepared);
+        // A stack of the run may import a value that changes, because it gets the new value in its own turn. But an
+        // unchanged stack gets no turn, so the handshake treats it as outside of the run.
+        let stacks_of_run = stacks_with_turns(&config, prepared);
         let handshake;
         (handshake, stack) = writer
-            .deploy_handshake(run, &stack, intent, members, dropped_exports, &unpublished_outputs)
+            .deploy_handshake(run, &stack, intent, stacks_of_run, dropped_exports, &unpublished_outputs)
             .await?;
         planned = planned.after_handshake(handshake);
     }
 
-    // In a run with several stacks, a replaced resource has to stay until the other stacks are deployed.
+    // For example, this stack replaces a queue whose ARN another stack of the run imports. The old queue has to stay
+    // until that stack is deployed.
     if config.stacks().len() > 1 {
         planned = planned.among_other_stacks();
     }
@@ -131,14 +137,16 @@ pub(crate) async fn destroy(
     stack: &StackRef,
 ) -> Result<Resolved> {
     let key = stack.key();
+    let no_journal_end_hint = None;
     let (config, prepared, found_records) = futures::try_join!(
         reader.config(run),
         reader.prepared(run),
-        Box::pin(reader.records(run, &key, None)),
+        Box::pin(reader.records(run, &key, no_journal_end_hint)),
     )?;
 
     let routing = reader.settings().routing(&key, Some(&config));
     let plan = plan_destroy(&key, found_records, &config, prepared.for_stack(&key), &routing)?;
 
-    writer.write_plan_once(run, stack, PlanDocument::new(&run.execution, plan, None)).await
+    let no_outputs = None;
+    writer.write_plan_once(run, stack, PlanDocument::new(&run.execution, plan, no_outputs)).await
 }
