@@ -44,15 +44,16 @@ impl Executions {
         Ok(self.describe(arn).await?.filter(|execution| is_final_status(&execution.status)))
     }
 
-    /// Returns who has started an execution and from which commit, as its input says. cdkd cannot verify this. Returns
-    /// `None` if the input cannot be read.
+    /// Returns who has started an execution and from which commit. The caller of `StartExecution` writes both into the
+    /// input, and cdkd cannot verify them. Returns `None` if the input cannot be read.
     pub async fn claims(&self, arn: &str) -> Option<Claims> {
         let Ok(Some(execution)) = self.describe(arn).await else { return None };
         let input = execution.input?.parse().ok()?;
         Some(Claims::from_input(&input))
     }
 
-    /// Starts the execution that will have this ARN. Succeeds if it has been started before.
+    /// Starts an execution. `arn` is the ARN that the execution will have, which gives its state machine and its name:
+    /// `arn:aws:states:{region}:{account}:execution:{state machine}:{name}`. Succeeds if the execution exists already.
     pub async fn start(&self, region: &Region, arn: &str, input: &Value) -> Result<()> {
         let Some((arn_without_name, name)) = arn.rsplit_once(':') else {
             return Err(Error::new(Code::InternalError, format!("`{arn}` is not the ARN of an execution")));
@@ -84,8 +85,9 @@ impl Executions {
         }
     }
 
-    /// Describes an execution. Despite the name `EndedExecution`, it may still be running, so the caller has to check
-    /// `status`. Returns `None` if the ARN has no region, or if Step Functions does not know it or denies the request.
+    /// Describes an execution, whether it is still running or has ended.
+    ///
+    /// Returns `None` if the ARN has no region, or if Step Functions does not know the execution or denies the request.
     async fn describe(&self, arn: &str) -> Result<Option<EndedExecution>> {
         let Some(region) = region_of(arn).and_then(|region| region.parse().ok()) else { return Ok(None) };
         let config = clients::retrying(&self.config, &region);

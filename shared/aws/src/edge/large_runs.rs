@@ -1,8 +1,10 @@
 //! Keeps the stack lists of a large run out of the payloads of Step Functions, which are limited in size.
 //!
-//! A large run deploys its stacks in *waves*, a limited number at a time. The full lists are in a [`WaveQueue`], a document in S3.
-//! [`with_wave_queue`] wraps a handler so that it need not know this: it adds the lists to the payload, and moves them from the response
-//! back into the queue. See [`cdkd_core::run::queue::waves`].
+//! A large run deploys its stacks in *waves*, a limited number at a time. A *pass* is one round over all stacks, such
+//! as the deploy or the clean-up, and can take several waves. The full lists are in a [`WaveQueue`], a document in S3.
+//!
+//! [`with_wave_queue`] hides the queue from a handler: it adds the lists to the payload, and moves the lists of the
+//! response back into the queue. See [`cdkd_core::run::queue::waves`].
 
 use cdkd_core::Result;
 use cdkd_core::digest::Digest;
@@ -39,6 +41,7 @@ pub async fn with_wave_queue(
 
     let mut response = handler(payload, invocation.clone()).await?;
 
+    // A payload need not have a run. If the response has one, that run is the newer one.
     let run_of_response = Run::deserialize(&response["run"]).ok();
     if let Some(run) = run_of_response.or(run_of_payload) {
         move_lists_to_queue(&invocation, run, stored_queue.as_ref(), &mut response).await?;
@@ -46,8 +49,10 @@ pub async fn with_wave_queue(
     Ok(response)
 }
 
-/// Moves the stack lists of a response into the queue, and stores the queue if it has changed. The first response that is too large
-/// creates the queue. A small run has none, and its response stays as it is.
+/// Moves the stack lists of a response into the queue, and stores the queue if it has changed.
+///
+/// The queue is created from the response that has the `levels` of the run, which give the order of its stacks. If the
+/// stacks fit into one wave and into a payload, the run gets no queue, and its responses are not changed.
 async fn move_lists_to_queue(
     invocation: &Invocation,
     run: Run,
@@ -72,13 +77,14 @@ async fn move_lists_to_queue(
 struct WavePayload {
     run: Run,
     /// The pass over the stacks to which the last wave belonged, such as the deploy or the clean-up.
-    phase: Pass,
+    #[serde(rename = "phase")]
+    pass: Pass,
     /// How the stacks of the last wave have ended.
     results: Vec<StackEnd>,
-    /// Whether the run monitors alarms and has not begun the monitoring time yet, which comes before the first
-    /// clean-up.
-    #[serde(default)]
-    watch: bool,
+    /// Whether the run has rollback alarms, and has not begun to watch them yet. The alarms are watched after the
+    /// deploy and before the clean-up.
+    #[serde(default, rename = "watch")]
+    must_watch_alarms: bool,
     /// Whether a run that monitors alarms has failed. It may then delete nothing, and its deletes wait for the next
     /// run.
     #[serde(default, rename = "holdsBack")]
@@ -87,37 +93,40 @@ struct WavePayload {
 
 /// Handles the action `wave` of `save-state`: records how the last wave has ended, and chooses the next one.
 ///
-/// It returns `{run, phase, items}`, where `items` are the stacks of the next wave, and `phase` is the pass over the
-/// stacks to which it belongs, such as the deploy or the clean-up. `items` is empty after the last wave. It is also
-/// empty if the alarms have to be watched before the next pass, and `watch` is then true.
+/// The response is one of these:
+///
+/// - `{run, phase, items}`: `items` are the stacks of the next wave, and `phase` is the pass of that wave. `items` is
+///   empty after the last wave.
+/// - `{run, phase, items: [], watch: true}`: the pass has ended, and the state machine has to watch the alarms next.
 pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
-    let WavePayload { run, phase, results, watch, postpones_deletes } = parse_payload(payload, "save-state")?;
+    let WavePayload { run, pass, results, must_watch_alarms, postpones_deletes } =
+        parse_payload(payload, "save-state")?;
     let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
     queue.record_wave_results(results)?;
 
     let stacks_per_wave = invocation.settings.stacks_per_wave;
 
-    // When a pass is finished, `next_wave` goes on to the one that follows, such as from the deploy to the clean-up.
-    // `next_wave_of` returns an empty wave instead, so that the alarms can be watched in between.
-    let (phase, mut items) = if watch {
-        (phase, queue.next_wave_of(phase, stacks_per_wave))
+    let (pass, mut items) = if must_watch_alarms {
+        // The wave is empty at the end of the deploy, so that the alarms can be watched before anything is deleted.
+        (pass, queue.next_wave_of(pass, stacks_per_wave))
     } else {
-        queue.next_wave(phase, stacks_per_wave)
+        // At the end of a pass, the queue goes on to the next pass, such as from the deploy to the clean-up.
+        queue.next_wave(pass, stacks_per_wave)
     };
 
-    if watch && items.is_empty() {
+    if must_watch_alarms && items.is_empty() {
         let run = write_queue(invocation, run, &queue).await?;
-        return Ok(json!({ "run": run, "phase": phase, "items": [], "watch": true }));
+        return Ok(json!({ "run": run, "phase": pass, "items": [], "watch": true }));
     }
 
     if postpones_deletes {
-        // Despite its name, `cleaned` says whether the stack may delete resources in the clean-up.
+        let may_delete = false;
         for item in &mut items {
-            item.cleaned = false;
+            item.cleaned = may_delete;
         }
     }
     let run = write_queue(invocation, run, &queue).await?;
-    Ok(json!({ "run": run, "phase": phase, "items": items }))
+    Ok(json!({ "run": run, "phase": pass, "items": items }))
 }
 
 /// Reads the queue of a run. A small run has none.

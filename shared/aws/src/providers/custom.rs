@@ -1,8 +1,8 @@
 //! Invokes the handlers of custom resources as CloudFormation does, and reads their responses.
 //!
-//! A handler uploads its response to a presigned URL of the *runs bucket*, where runs keep their documents. For a stack in another
-//! region, the URL points to a bucket in that region if `bootstrap` has created one, because a handler in a VPC without internet access
-//! reaches only the S3 of its own region.
+//! A handler uploads its response to a presigned URL of the *runs bucket*, where runs keep their documents. But a
+//! handler in a VPC without internet access reaches only the S3 of its own region. So for a stack in another region,
+//! the URL points to a bucket in that region, if `bootstrap` has created one.
 //!
 //! The function `provision` sends the request with `Handlers::send_request`, and polls with `Handlers::handler_response`. A
 //! response stays at `answers/{run}/{client token}` until its outcome is in the journal. `Handlers::delete_response`
@@ -93,7 +93,10 @@ impl Ticket {
         Progress { identifier: reported_id.or_else(|| self.placeholder_id()), ..self.progress(status) }
     }
 
-    /// A failed create may have left a resource without reporting its id. cdkd then sends the delete with this made-up physical id.
+    /// Returns a made-up physical id for a failed create, and `None` for an update or a delete.
+    ///
+    /// A handler may create something, and then time out before it reports an id. cdkd later sends the handler a
+    /// `Delete` request, which needs a `PhysicalResourceId`.
     fn placeholder_id(&self) -> Option<PhysicalId> {
         if self.operation != Operation::Create {
             return None;
@@ -140,12 +143,12 @@ impl<'i> Handlers<'i> {
         let region_prefix = self.region_prefix(region).await?.unwrap_or_default();
         let key = region_prefix + &response_key(run, &intent.client_token);
         let request_body = Node::from_document(&intent.body)?;
-        let (bucket, object_key) = self.locate(&key);
+        let (bucket, object_key) = self.bucket_and_key(&key);
         let url =
             response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object_key).await?;
 
-        // `ServiceToken` and `ServiceTimeout` may come from secrets, and `secrets.body` reveals those only inside the
-        // closure. So they are read there, and the closure overwrites this error.
+        // `ServiceToken` and `ServiceTimeout` may be dynamic references. `secrets.body` shows their values only to the
+        // closure, so the closure reads them. The error is only the initial value, which the closure overwrites.
         let mut handler_settings =
             Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
         let event = secrets.body(&request_body, &intent.versions, |body| {
@@ -154,15 +157,15 @@ impl<'i> Handlers<'i> {
         })?;
         let HandlerSettings { service_token, timeout } = match handler_settings {
             Ok(handler_settings) => handler_settings,
-            Err(error) => return Ok(Err(not_asked(error))),
+            Err(error) => return Ok(Err(handler_not_invoked(error))),
         };
 
-        // The timeout starts with this request, because a run that has died may have stored the intent days ago.
+        // A run that has died may have stored the intent days ago. So the timeout counts from now, not from the intent.
         let deadline = settings::now() + timeout;
         let ticket = Ticket { operation: intent.operation, deadline, key };
 
         // If the handler has answered an earlier try, it is not invoked a second time.
-        let progress_so_far = self.read_handler_response(&ticket).await?;
+        let progress_so_far = self.read_progress(&ticket).await?;
         if progress_so_far.status != Status::InProgress {
             return Ok(Ok(progress_so_far));
         }
@@ -180,12 +183,13 @@ impl<'i> Handlers<'i> {
     /// that the responses go to the runs bucket, as they always do in the region of the installation.
     async fn region_prefix(&self, region: &Region) -> Result<Option<String>> {
         let Some(name) = self.invocation.settings.responses_bucket(region) else { return Ok(None) };
+        // The bucket may not exist. Bucket names are global, so another account could also own a bucket of this name.
         let is_own_bucket = Bucket::for_responses(self.invocation, &name, region).is_own().await?;
         Ok(is_own_bucket.then(|| format!("{region}/")))
     }
 
     /// Returns the bucket of a response, and its key there. `key` is `answers/…` for the runs bucket, or `{region}/answers/…`.
-    fn locate<'k>(&self, key: &'k str) -> (String, &'k str) {
+    fn bucket_and_key<'k>(&self, key: &'k str) -> (String, &'k str) {
         if !key.starts_with(RESPONSES_PREFIX)
             && let Some((region_name, key_in_region)) = key.split_once('/')
             && let Ok(region) = region_name.parse::<Region>()
@@ -196,8 +200,10 @@ impl<'i> Handlers<'i> {
         (self.invocation.settings.runs_bucket.clone(), key)
     }
 
-    /// Returns the progress of the call for which `send_request` has returned this request token. It is `InProgress` until the
-    /// handler responds or its time is up. The inner result is always `Ok`.
+    /// Returns the progress of the call for which `send_request` has returned this request token. It is `InProgress`
+    /// until the handler responds or its time is up.
+    ///
+    /// The inner result is always `Ok`. A handler that responds with `FAILED` gives a progress with a failed status.
     pub async fn handler_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
         let Some(ticket) = Ticket::parse(request_token) else {
             let message = format!(
@@ -206,13 +212,13 @@ impl<'i> Handlers<'i> {
             return Err(Error::new(Code::InvalidState, message)
                 .hint("deploy again; if the error stays, report it as a bug of cdkd"));
         };
-        self.read_handler_response(&ticket).await.map(Ok)
+        self.read_progress(&ticket).await.map(Ok)
     }
 
-    async fn read_handler_response(&self, ticket: &Ticket) -> Result<Progress> {
+    async fn read_progress(&self, ticket: &Ticket) -> Result<Progress> {
         // One byte more than allowed is enough to see that a response is too long.
         let read_limit = MAX_RESPONSE_BYTES as u64 + 1;
-        let (bucket, key) = self.locate(&ticket.key);
+        let (bucket, key) = self.bucket_and_key(&ticket.key);
         let Some(body) = self.invocation.aws.store.range(&bucket, key, 0, read_limit).await? else {
             return Ok(ticket.progress_without_response());
         };
@@ -220,7 +226,11 @@ impl<'i> Handlers<'i> {
         let body = Zeroizing::new(body);
         let response = match parse_response(&body, ticket.operation) {
             Ok(response) => response,
-            Err(why) => return Ok(ticket.failure(why, None)),
+            Err(why) => {
+                // The physical id of an invalid response is not used.
+                let reported_id = None;
+                return Ok(ticket.failure(why, reported_id));
+            }
         };
         if let Some(reason) = response.failure_reason {
             return Ok(ticket.failure(reason, response.physical_id));
@@ -229,7 +239,8 @@ impl<'i> Handlers<'i> {
         let has_data = !response.data.is_empty();
         let mut data = Value::Object(response.data);
         if response.no_echo && has_data {
-            // The model has no other place for `NoEcho`, so it becomes the field `cdkd:noEcho` of the data.
+            // The `Data` becomes the model of the resource. `Progress` has no field for `NoEcho`, so the model carries
+            // the flag as `cdkd:noEcho`.
             data[NO_ECHO] = json!(true);
         }
         Ok(Progress {
@@ -241,7 +252,7 @@ impl<'i> Handlers<'i> {
 
     /// Deletes all versions of a response whose outcome is in the journal.
     pub async fn delete_response(&self, key: &str) -> Result<()> {
-        let (bucket, key) = self.locate(key);
+        let (bucket, key) = self.bucket_and_key(key);
         let keeps_current_version = false;
         self.invocation.aws.store.purge(&bucket, key, keeps_current_version).await
     }
@@ -257,7 +268,7 @@ impl<'i> Handlers<'i> {
         let mut keys = Vec::new();
         for region_prefix in region_prefixes {
             let prefix = format!("{region_prefix}{}", response_key(run, ""));
-            let (bucket, prefix) = self.locate(&prefix);
+            let (bucket, prefix) = self.bucket_and_key(&prefix);
             let listed = self.invocation.aws.store.list(&bucket, prefix).await?;
             keys.extend(listed.iter().map(|object| format!("{region_prefix}{}", object.key)));
         }
@@ -369,6 +380,7 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
         Value::Null => Map::new(),
         Value::Object(data) => data,
         mut other => {
+            // The value may be a secret, so it is overwritten in memory.
             wipe(&mut other);
             return Err("the `Data` of the custom resource's response is not an object".to_owned());
         }
@@ -385,8 +397,8 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
     Ok(HandlerResponse { failure_reason, physical_id: physical_id.map(Into::into), no_echo, data })
 }
 
-/// Returns a URL to which a handler can send its response without credentials. It is valid for the longest time
-/// that a handler may take, and a few minutes more.
+/// Returns a URL to which a handler can send its response without credentials. It is valid for 65 minutes,
+/// because the longest `ServiceTimeout` is one hour.
 async fn response_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> Result<String> {
     let expires = PresigningConfig::expires_in(Duration::from_mins(65))
         .map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
@@ -396,7 +408,8 @@ async fn response_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> R
     })
 }
 
-/// Returns a request id in the UUID form that CloudFormation uses. Some handlers build resource names from it, so it must not be longer.
+/// Formats the first 32 digits of a client token as a UUID, the form of CloudFormation's `RequestId`. Some handlers
+/// build resource names from the `RequestId`, so it must not be longer than in CloudFormation.
 fn request_id(client_token: &str) -> String {
     let digits = |from: usize, to: usize| client_token.get(from..to).unwrap_or_default();
     [digits(0, 8), digits(8, 12), digits(12, 16), digits(16, 20), digits(20, 32)].join("-")
@@ -418,7 +431,7 @@ fn distinguish_missing_handler(failure: Failure) -> Failure {
 
 /// Returns the error for a handler that could not be invoked.
 #[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
-fn not_asked(error: Error) -> Box<Refused> {
+fn handler_not_invoked(error: Error) -> Box<Refused> {
     let code = "HandlerNotAsked".to_owned();
     let message = error.message().to_owned();
     Box::new(Refused { code, message, throttled: false, unknown: false, error })

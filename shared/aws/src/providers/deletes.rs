@@ -17,9 +17,12 @@ use crate::providers::cloud_control::refused;
 use crate::providers::service_apis::ServiceApis;
 use crate::settings;
 
-/// The prefix of the request tokens of these deletes: `delete|{time}|{type}|{snapshot}|{identifier}`. The service gives
-/// no token, so cdkd makes one that has all that `follow_delete` needs.
+/// The prefix of the request tokens of these deletes: `delete|{start time}|{type}|{snapshot id}|{identifier}`. Unlike
+/// Cloud Control, a service returns no request token. So cdkd makes a token with all that `follow_delete` needs.
 const TOKEN_PREFIX: &str = "delete|";
+
+/// Stands for the snapshot id where there is none. Only the delete of an EBS volume is polled by the id of a snapshot.
+const NO_SNAPSHOT_ID: &str = "";
 
 /// How long to wait before the next poll of a resource. A database takes minutes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -38,18 +41,20 @@ impl ServiceApis {
     ) -> ProviderResult<Progress> {
         match self.ask(&begin(type_name, identifier, snapshot, options), region).await {
             Ok(response) => {
-                // The delete of a volume begins with its snapshot, which is polled by the id that EC2 has given it. For
-                // other types, the id is empty.
-                let snapshot_id = response["snapshotId"].as_str().unwrap_or_default();
+                // The delete of an EBS volume begins with its snapshot, and EC2 returns the id of that snapshot.
+                let snapshot_id = response["snapshotId"].as_str().unwrap_or(NO_SNAPSHOT_ID);
                 let progress = in_progress(type_name, snapshot_id, identifier);
+                // Some deletes end with their first request and need no poll, such as revoking a security group rule.
                 let is_finished = poll_request(type_name, identifier, snapshot_id).is_none();
                 Ok(if is_finished { Progress { status: Status::Success, ..progress } } else { progress })
             }
+            // The resource is gone already.
             Err(failure) if is_missing(&failure.code) => {
-                Ok(Progress { status: Status::Success, ..in_progress(type_name, "", identifier) })
+                Ok(Progress { status: Status::Success, ..in_progress(type_name, NO_SNAPSHOT_ID, identifier) })
             }
             Err(failure) => {
-                // The request may have failed because an earlier try has already begun the delete.
+                // An earlier try may have begun the delete and lost its response. For example, RDS then refuses to
+                // delete a database whose status is `deleting`.
                 let earlier_delete = self.find_delete(region, type_name, identifier).await?;
                 let doing = format!("delete a resource of type {type_name}");
                 earlier_delete.ok_or_else(|| refused(&failure.for_change(), &doing))
@@ -64,20 +69,21 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Progress>> {
-        // Only a volume has an `end` request. Its delete can be polled only by the id of its snapshot, which is not
-        // known here, so an earlier delete of a volume is never found.
-        if end(type_name, identifier).is_some() {
+        // The delete of a volume can be polled only by the id of its snapshot, which is not known here. So an earlier
+        // delete of a volume is never found. Only a volume has an `end` request.
+        let is_volume = end(type_name, identifier).is_some();
+        if is_volume {
             return Ok(None);
         }
-        let Some(request) = poll_request(type_name, identifier, "") else { return Ok(None) };
+        let Some(request) = poll_request(type_name, identifier, NO_SNAPSHOT_ID) else { return Ok(None) };
         let description = self
             .ask_or_refusal(&request, region, &format!("describe a resource of type {type_name}"))
             .await?;
         let is_begun = state(type_name, &description) == State::UnderWay;
-        Ok(is_begun.then(|| in_progress(type_name, "", identifier)))
+        Ok(is_begun.then(|| in_progress(type_name, NO_SNAPSHOT_ID, identifier)))
     }
 
-    /// Polls the status of a delete.
+    /// Polls the status of a delete. For a volume, it also sends `DeleteVolume` once the snapshot is complete.
     pub async fn follow_delete(&self, region: &Region, request_token: &str) -> ProviderResult<Progress> {
         // The token has the form that `in_progress` writes. Its first part is the prefix.
         let mut parts = request_token.splitn(5, '|').skip(1);
@@ -96,13 +102,15 @@ impl ServiceApis {
 
         let status = match delete_state {
             State::Done => self.finish_delete(region, type_name, identifier, &doing).await?,
-            // A service may show another status for a while after it has accepted the delete.
+            // A database may still be `available` for a while after RDS has accepted the delete. So a status that shows
+            // no delete is a failure only after the timeout.
             State::Other(state) if settings::now().since(began) > DELETE_START_TIMEOUT => failed(format!(
                 "AWS accepted the delete request, but the resource was not deleted; its status is \
                  `{state}`. Look at the resource in the AWS console to find out why"
             )),
             State::UnderWay | State::Other(_) => Status::InProgress,
         };
+        // The original token is kept, because the timeout counts from the start time in it.
         let progress = in_progress(&type_name.into(), snapshot_id, &identifier.into());
         Ok(Progress { request_token: request_token.to_owned(), status, ..progress })
     }

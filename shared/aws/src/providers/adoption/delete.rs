@@ -29,12 +29,14 @@ impl CloudFormation {
     /// The function `adopt` calls this for a top-level stack and then for each of its nested stacks, and repeats it
     /// until the result is `Done`. Each call reads from CloudFormation how far the stack is.
     ///
-    /// `record` combines cdkd's state records of the top-level stack and its nested stacks. `kept_outputs` are the
-    /// outputs that must stay. `updated_stack_ids` collects the stacks that this invocation has updated, so that a
-    /// failed update is not repeated.
+    /// - `record` combines cdkd's state records of the top-level stack and its nested stacks.
+    /// - `kept_outputs` are the names of the outputs that other stacks use, and that must stay in CloudFormation.
+    /// - `updated_stack_ids` collects the stacks that this invocation has tried to reduce, so that a failed update is
+    ///   not repeated.
     ///
     /// # Errors
-    /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
+    /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete or reduce the stack. It also
+    /// fails if somebody has removed the stack from cdkd's state, because nothing would then manage the resources.
     pub async fn delete_retaining_stack(
         &self,
         run: &Run,
@@ -55,6 +57,7 @@ impl CloudFormation {
         }
 
         let template = read_template(&client, stack_id).await?;
+        // An earlier call has reduced the stack already.
         if is_proxy(&template) {
             return Ok(StackProgress::Done);
         }
@@ -66,6 +69,7 @@ impl CloudFormation {
         let Some(record) = record.filter(|record| record.was_deployed()) else {
             return Err(record_removed_error(stack_id));
         };
+        // The resources that cdkd cannot adopt stay in the CloudFormation stack.
         let unadopted =
             UnadoptedResources::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
 
@@ -76,16 +80,15 @@ impl CloudFormation {
             })?;
         }
 
-        // `proxy` is what has to stay in CloudFormation: the kept outputs, and with `keeps_id` the stack itself, which preserves its
-        // `AWS::StackId`.
         let key = RecordKey::new(stack.stack_name().unwrap_or_default().parse()?, region.clone());
+        // The record can ask to preserve `AWS::StackId`. The stack with that id then stays, even if it has no outputs.
         let keeps_id =
             record.proxy_keeps_id() && record.deploy().is_some_and(|deploy| deploy.stack_id == stack_id);
         let mut proxy = Proxy { keeps_id, ..proxy_with_outputs(&stack, kept_outputs) };
 
-        // If other stacks import an export that does not stay, CloudFormation accepts the delete but does nothing
-        // (<https://github.com/aws/aws-cdk/issues/604>). So the importers are checked first.
-        let consumers = self.existing_importers(&client, &key, removed_exports(&stack, &proxy)).await?;
+        // Another CloudFormation stack may still import an export that the proxy stack does not keep. CloudFormation
+        // then accepts the delete, but does nothing (<https://github.com/aws/aws-cdk/issues/604>).
+        let consumers = self.existing_importers(&client, &key, exports_not_kept(&stack, &proxy)).await?;
         if !consumers.is_empty() {
             let consumer_names = Vec::from_iter(consumers).join(", ");
             return Ok(StackProgress::Imported(format!("{consumer_names} from `{}`", key.stack)));
@@ -100,7 +103,8 @@ impl CloudFormation {
                 return Err(reduction_failed_error(&key, status));
             }
 
-            // Prefer the literal values in the template to those of `DescribeStacks`, because they are exact also outside ASCII.
+            // The first step of the adoption has written literal values for the kept exports into the template. They
+            // replace the values from `DescribeStacks`, which are not exact for characters outside ASCII.
             for (name, literal) in Proxy::from_template(&template).outputs {
                 proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
             }
@@ -122,7 +126,7 @@ impl CloudFormation {
     ) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for Consumer { key, .. } in self.importers(producer, exports).await?.consumers {
-            // The list may still have a stack that was just deleted.
+            // `ListImports` may still name a stack that was just deleted.
             if describe(client, key.stack.as_str()).await?.is_some() {
                 names.insert(key.stack.to_string());
             }
@@ -130,9 +134,12 @@ impl CloudFormation {
         Ok(names)
     }
 
-    /// Begins the update that reduces a stack to a proxy stack. The removed resources are retained.
+    /// Begins the update that reduces a stack to a proxy stack. The adopted resources leave the template, and stay
+    /// in AWS because their `DeletionPolicy` is `Retain`.
     async fn reduce_to_proxy(&self, run: &Run, key: &RecordKey, template: &Value) -> Result<StackProgress> {
         let source = self.runs.template_source(&run.stack_document(key, "proxy.json"), template).await?;
+        // The first step of the adoption has set a stack policy that denies all updates. This update overrides that
+        // policy, and leaves a policy that allows later updates of the proxy stack.
         let options = UpdateOptions {
             policy_during_update: Some(stack_policy::NO_REPLACEMENT),
             policy: Some(stack_policy::ALLOW_ALL),
@@ -151,8 +158,8 @@ impl CloudFormation {
     }
 }
 
-/// Returns the exports of a stack that `proxy` does not keep.
-fn removed_exports(stack: &Stack, proxy: &Proxy) -> Vec<ExportName> {
+/// Returns the exports that CloudFormation loses when `stack` is reduced to `proxy`.
+fn exports_not_kept(stack: &Stack, proxy: &Proxy) -> Vec<ExportName> {
     let mut removed = Vec::new();
     for output in stack.outputs() {
         let is_kept = proxy.outputs.contains_key(output.output_key().unwrap_or_default());

@@ -105,6 +105,7 @@ impl CloudFormation {
     pub async fn has_resources(&self, region: &Region, name: &str) -> Result<bool> {
         let client = self.client(region);
         let status = describe(&client, name).await?.and_then(|stack| stack.stack_status);
+        // A stack with one of these statuses has only a change set, or its create has been rolled back.
         let empty_statuses = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
         if status.is_none_or(|status| empty_statuses.contains(&status)) {
             return Ok(false);
@@ -124,9 +125,10 @@ impl CloudFormation {
         Ok(parse_template(text).is_ok_and(|template| is_being_adopted(&template)))
     }
 
-    /// Replaces the physical ids that Cloud Control does not accept as identifiers, and asks EC2 only if there are any.
-    /// CloudFormation knows an Elastic IP address by `{ip}`, where Cloud Control needs `{ip}|{allocation id}`. It knows
-    /// some security groups by their names, where Cloud Control needs `sg-…`.
+    /// Converts CloudFormation's physical ids to Cloud Control identifiers where that takes a request to EC2:
+    ///
+    /// - CloudFormation knows an Elastic IP address by `{ip}`, and Cloud Control needs `{ip}|{allocation id}`.
+    /// - CloudFormation knows a security group in the default VPC by its name, and Cloud Control needs `sg-…`.
     async fn complete_physical_ids(&self, region: &Region, description: &mut StackDescription) -> Result<()> {
         let mut has_incomplete_ids = false;
         visit_incomplete_ids(description, &mut |_| has_incomplete_ids = true);
@@ -319,7 +321,8 @@ pub enum StackProgress {
     Done,
     /// CloudFormation is working on the stack, so the caller has to repeat the step later.
     UnderWay,
-    /// Other stacks import from this one, and have to be deleted first. The text names them.
+    /// Other CloudFormation stacks import from this stack, and have to be deleted first. The text names the consumers
+    /// and this stack, such as "Api, Web from `Network`".
     Imported(String),
 }
 
@@ -332,8 +335,9 @@ fn rollback_triggers_of(configuration: &RollbackConfiguration) -> Option<Rollbac
 
 /// Reads the template and the resources of a stack, and its nested stacks.
 ///
-/// The description leaves out what an earlier adoption has added to the template: the parameters that freeze values from Parameter Store
-/// ([pins]), and the outputs and the temporary secret through which cdkd reads attributes ([probes]).
+/// An interrupted adoption may have added parameters that keep values from Parameter Store ([pins]), and outputs and a
+/// temporary secret through which cdkd reads attributes ([probes]). The `parameters`, `outputs` and `resources` of the
+/// description leave out these additions. Its `template` still has them.
 fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
     Box::pin(async move {
         let stack_id = stack.stack_id().unwrap_or_default().to_owned();
@@ -346,6 +350,7 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
             || StackProtection::from_template(&template).termination_protection;
 
         // The deployed values of the parameters that come from Parameter Store, by their names in Parameter Store.
+        // The `ParameterValue` of such a parameter is that name, such as `/images/latest`.
         let fetched = ssm_parameter_values(&stack, &template)
             .filter_map(|(parameter, value)| Some((parameter.parameter_value.clone()?, value)))
             .collect();
@@ -446,6 +451,9 @@ async fn read_policy(client: &Client, stack_id: &str) -> Result<String> {
 }
 
 /// Returns the parameters of a stack that come from Parameter Store, each with the value that was deployed.
+///
+/// If an adoption has pinned a parameter, the resources use the value of the pin. `ResolvedValue` may be newer by then,
+/// because CloudFormation reads Parameter Store again in each update.
 fn ssm_parameter_values<'s>(
     stack: &'s Stack,
     template: &'s Value,
@@ -465,7 +473,8 @@ fn status(stack: &Stack) -> &str {
     stack.stack_status().map_or("", StackStatus::as_str)
 }
 
-/// Lists the existing resources of a stack. Nested stacks that macros have made are left out, as they are in [`read_template`].
+/// Lists the existing resources of a stack. `template` is the result of [`read_template`]. The list leaves out the
+/// nested stacks that macros have made, which that template does not have either.
 async fn list_resources(
     client: &Client,
     stack_id: &str,
@@ -488,7 +497,8 @@ async fn list_resources(
         !is_made_by_macro
     });
 
-    // A serverless application keeps the type that the template declares.
+    // The SAM transform turns an `AWS::Serverless::Application` into a nested stack. The resource gets its declared
+    // type back, so that `nested_stacks` does not return it.
     for resource in &mut listed {
         if declared_type(resource) == APPLICATION {
             resource.resource_type = Some(APPLICATION.to_owned());
@@ -519,7 +529,10 @@ async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) ->
     Ok(response.template_body.unwrap_or_default())
 }
 
-/// Returns the processed template of a stack, without the nested stacks that [macros] have made.
+/// Returns the template of a stack after its transforms have run, in a form that can be deployed again.
+///
+/// Some [macros] make a nested stack, for example for the rotation of a secret, and the URL of that nested template
+/// expires. So the result has such a resource as the user has written it, and lacks the nested stack.
 async fn read_template(client: &Client, stack_id: &str) -> Result<Value> {
     let text = template_text(client, stack_id, TemplateStage::Processed).await?;
     let processed = parse_template(text).map_err(|why| {

@@ -42,8 +42,8 @@ pub struct Retention<'r> {
     /// Which attributes have been read so far, by stack. Unlike `updated_stack_ids`, this is saved for later
     /// invocations.
     probed: ProbedAttributes,
-    /// The stacks that this invocation has told to retain their resources. If one of them still needs that update
-    /// afterwards, the update has failed, and is not repeated.
+    /// The stacks for which this invocation has begun the update to `DeletionPolicy: Retain`. If such a stack does not
+    /// retain its resources afterwards, the update has failed, and is not repeated.
     updated_stack_ids: BTreeSet<String>,
 }
 
@@ -76,8 +76,8 @@ impl<'r> Retention<'r> {
     /// Begins the next update that a stack or one of its nested stacks needs. The caller repeats this until it returns
     /// `Done`. Each call starts again at the root, and sees from the templates which updates have been made.
     ///
-    /// `tree.ids` are the ARNs of the stacks, with the root first. If `tree` has no `last_update`, an interrupted adoption has
-    /// written the state record already, and the stack must still be as that adoption left it.
+    /// An interrupted adoption may have written the state record already. The root stack must then still retain its
+    /// resources, as that adoption left it.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses an update, or cannot finish it.
@@ -85,6 +85,7 @@ impl<'r> Retention<'r> {
         let client = &self.cloudformation.client(&tree.region);
 
         // An update of a parent updates its nested stacks, so the parent comes first.
+        // `tree.ids` begins with the ARN of the root stack.
         let mut to_visit = Vec::from_iter(tree.ids.first().cloned());
         let mut ready_stack_ids = Vec::new();
         while let Some(stack_id) = to_visit.pop() {
@@ -122,6 +123,7 @@ impl<'r> Retention<'r> {
             ready_stack_ids.push(stack_id);
         }
 
+        // No stack needs another update, so the stack policies can now deny all updates.
         for stack_id in ready_stack_ids {
             self.cloudformation.set_policy(&tree.region, &stack_id, stack_policy::DENY_ALL).await?;
         }
@@ -143,9 +145,10 @@ impl<'r> Retention<'r> {
         let stack_id = stack.stack_id().unwrap_or_default();
         let status = status(stack);
 
-        // An earlier, interrupted adoption may have written the state record of this root stack already.
-        let has_state_record = tree_if_root.is_some_and(|tree| tree.last_update.is_none());
+        let has_state_record = tree_if_root.is_some_and(has_state_record_already);
 
+        // A nested stack does not become a proxy stack. For a stack with a state record, the earlier adoption has
+        // written the literal values.
         let kept_proxy = match tree_if_root {
             Some(tree) if !has_state_record => proxy_with_exports(stack, &tree.kept_outputs),
             _ => Proxy::default(),
@@ -155,11 +158,13 @@ impl<'r> Retention<'r> {
             kept_proxy.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
 
-        // A stack with a state record may lack the mark of an adoption in its template: older versions of cdkd omit it
-        // if the template retains everything anyway.
+        // The update marks a template by saving the original policies in the `Metadata` of its resources. Older
+        // versions of cdkd omit the mark if the template retains everything anyway. So a state record counts as a mark.
         let is_marked = is_being_adopted(template) || has_state_record;
-        let is_ready = is_marked && is_retained(template) && with_literal_exports == *template;
+        let has_literal_exports = with_literal_exports == *template;
+        let is_ready = is_marked && is_retained(template) && has_literal_exports;
 
+        // For example, CloudFormation has rolled the update back, and the stack is `UPDATE_ROLLBACK_COMPLETE`.
         let is_update_without_effect = !is_ready && self.updated_stack_ids.contains(stack_id);
         if !status.ends_with("_COMPLETE") || is_update_without_effect {
             return Err(retention_failed_error(stack_id, status, &kept_proxy));
@@ -195,8 +200,8 @@ impl<'r> Retention<'r> {
 
         // The probes write to a temporary secret. The name of a deleted secret is not free at once, so each try uses a new name.
         let secret_name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));
-        // A refusal of the template is ignored here, because it has the same effect as a failed update: the template
-        // does not get the probes. The next `probing.advance` sees that, and tries them again or gives them up.
+        // CloudFormation may refuse the template. The stack then lacks the probes, as it does after a failed update.
+        // So the refusal is ignored: the next call of `next_probes` tries the probes again or gives them up.
         update.begin(&probes::with(template, &batch, &secret_name)).await?;
         probing.note_sent(batch);
         self.save().await?;
@@ -213,6 +218,12 @@ impl CloudFormation {
         let outputs = describe(&self.client(region), stack_id).await?.and_then(|stack| stack.outputs);
         Ok(outputs.into_iter().flatten().filter_map(|output| output.output_value).collect())
     }
+}
+
+/// Whether an earlier, interrupted adoption has written cdkd's state record of the root stack. The run notes the time
+/// of the last update in CloudFormation only for a stack without a record.
+fn has_state_record_already(tree: &StackTreeIds) -> bool {
+    tree.last_update.is_none()
 }
 
 /// Returns a proxy stack with those of `kept_outputs` that are exports. Only exports need literal values in this step, because
@@ -235,11 +246,11 @@ fn retention_failed_error(stack_id: &str, status: &str, kept_proxy: &Proxy) -> E
     )
 }
 
-/// Refuses a root stack that somebody has updated since this run read it. It is called only for a stack that still
-/// needs the update that retains its resources. Without `last_update`, an earlier adoption has made that update
-/// already, so somebody must have undone it.
+/// Refuses a root stack that somebody has updated in CloudFormation in the meantime, for example with `cdk deploy`.
+/// The caller has found that the stack still needs the update that retains its resources.
 fn check_unchanged(stack: &Stack, tree: &StackTreeIds) -> Result<()> {
     match tree.last_update {
+        // An earlier adoption has made that update and has written the state record. So somebody has undone the update.
         None => Err(managed_again_error(stack)),
         Some(last_update) if last_update == updated_at(stack) => Ok(()),
         Some(_) => {

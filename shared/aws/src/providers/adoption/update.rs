@@ -37,7 +37,7 @@ pub(super) struct Update<'u> {
     pub client: &'u Client,
     pub run: &'u Run,
     pub stack: &'u Stack,
-    /// The app's strings with non-ASCII characters.
+    /// The app's strings with non-ASCII characters, which CloudFormation returns with question marks in their place.
     pub texts: &'u [String],
 }
 
@@ -46,10 +46,10 @@ pub(super) struct Refusal(pub String);
 
 /// What a change set shows.
 enum Preview {
-    /// No property changes. The change set still exists, so the caller has to execute or delete it. `is_empty` means
-    /// that it lists no resource at all, and it may then not be executable.
+    /// No property changes. The change set still exists, so the caller has to execute or delete it.
     Harmless {
         change_set: String,
+        /// Whether the change set lists no resource at all. CloudFormation may refuse to execute such a change set.
         is_empty: bool,
     },
     /// These properties would change. The change set has been deleted.
@@ -84,7 +84,7 @@ impl Update<'_> {
     /// # Errors
     /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
     pub async fn begin(&self, template: &Value) -> Result<Option<Refusal>> {
-        self.prepare_nested_stacks(template).await?;
+        self.restore_policies_and_check_nested(template).await?;
 
         // The usual case is a harmless change set that can be executed.
         let first_preview = self.preview(template).await?;
@@ -96,7 +96,8 @@ impl Update<'_> {
             return Ok(None);
         }
 
-        // If properties would change, the cause may be new values in Parameter Store. So the deployed values are pinned.
+        // If properties would change, the cause may be a new value in Parameter Store, such as the latest AMI.
+        // So a second preview uses a template that keeps the deployed values.
         let (template, preview) = if let Preview::Changes(_) = first_preview {
             let pinned = self.pin_parameters(template);
             let pinned_preview = self.preview(&pinned).await?;
@@ -118,8 +119,9 @@ impl Update<'_> {
         Ok(stack_policy::ids_denied_modify(&current_policy, template).is_empty())
     }
 
-    /// Returns a template in which the parameters of Parameter Store keep the values that were deployed. Each is replaced in the
-    /// references by a *pin*, another parameter with that value as its default.
+    /// Returns a template in which the parameters from Parameter Store keep their deployed values. For example,
+    /// `{"Ref": "Image"}` becomes `{"Ref": "CdkdPinnedImage"}`. That new parameter is a *pin*: its default is the
+    /// deployed value of `Image`.
     fn pin_parameters(&self, template: &Value) -> Value {
         let values = ssm_parameter_values(self.stack, template);
         let values =
@@ -134,7 +136,8 @@ impl Update<'_> {
         Ok(template)
     }
 
-    /// Fails as [`Self::begin`] would for the stack itself, but changes nothing.
+    /// Fails if the update to `DeletionPolicy: Retain` would change a resource of this root stack, even with pinned
+    /// parameters, or if CloudFormation refuses the template. It changes nothing, and does not check nested stacks.
     pub(crate) async fn check_as_root(&self) -> Result<()> {
         let template = retained(&self.restored_template().await?);
         let mut preview = self.preview(&template).await?;
@@ -161,9 +164,9 @@ impl Update<'_> {
         }
     }
 
-    /// Checks all nested stacks at any depth. This also changes them: each gets back the stack policy that the user
-    /// gave it.
-    async fn prepare_nested_stacks(&self, parent_template: &Value) -> Result<()> {
+    /// Gives each nested stack, at any depth, back the stack policy that the user has set. Then fails if an update of
+    /// this stack would change a resource of a nested stack.
+    async fn restore_policies_and_check_nested(&self, parent_template: &Value) -> Result<()> {
         let mut parents_to_visit = vec![(self.id().to_owned(), parent_template.clone())];
         let mut children = Vec::new();
         while let Some((parent_id, parent_template)) = parents_to_visit.pop() {
@@ -182,8 +185,10 @@ impl Update<'_> {
         try_concurrently(IN_FLIGHT, checks).await.map(drop)
     }
 
-    /// Updates the stack without a change set. Only this can override a stack policy that forbids even new metadata. The temporary
-    /// policy still forbids replacements.
+    /// Begins the update with `UpdateStack` instead of a change set. Returns the refusal, if there is one.
+    ///
+    /// The user's stack policy may forbid modifying a resource, which even new `Metadata` does. Only `UpdateStack` can
+    /// override the policy for one update. The overriding policy still forbids replacements.
     async fn update_directly(&self, template: &Value) -> Result<Option<Refusal>> {
         let options = UpdateOptions { policy_during_update: Some(ONLY_MODIFY), ..UpdateOptions::default() };
         let response = self
@@ -231,7 +236,7 @@ impl Update<'_> {
         }
     }
 
-    /// Creates a change set, and waits for it.
+    /// Creates a change set for `template`, waits for it, and returns whether it would change a resource.
     async fn preview(&self, template: &Value) -> Result<Preview> {
         let name = format!("cdkd-adopt-{}", settings::now().as_millis());
         let source = self.template_source(template).await?;
@@ -298,8 +303,10 @@ impl Update<'_> {
         )
     }
 
-    /// Restores the user's stack policy on a nested stack. An earlier adoption may have replaced it, and saved the original in the
-    /// template's metadata, which the update of the parent removes.
+    /// Restores the user's stack policy on a nested stack.
+    ///
+    /// An interrupted adoption may have set a policy that denies all updates, and saved the user's policy in the
+    /// metadata of the nested template. An update of the parent removes that metadata, so this has to happen before.
     async fn restore_policy(&self, stack_id: &str, template: &Value) -> Result<()> {
         let current_policy = read_policy(self.client, stack_id).await?;
         let original = stack_policy::set_by_owner(&current_policy, template);
@@ -336,7 +343,8 @@ async fn list_changes(client: &Client, stack_id: &str, change_set: &str) -> Resu
 
 /// Returns the properties that a change set certainly changes, or the logical id of a resource that it adds or removes.
 ///
-/// Dynamic changes are ignored. Such a value depends on another resource, and stays the same unless that resource changes.
+/// CloudFormation calls a change `Dynamic` if it cannot tell the new value in advance, as for an `Fn::GetAtt`. Such a
+/// change is ignored: the value changes only if the other resource does, and the change set then lists that resource.
 fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> {
     let id = change.logical_resource_id().unwrap_or_default();
     // cdkd itself adds and removes this temporary secret, through which it reads attributes.
@@ -355,6 +363,7 @@ fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> 
         let is_property =
             matches!(target.attribute(), Some(ResourceAttribute::Properties | ResourceAttribute::Tags));
 
+        // A change set also lists a property that only refers to a pin now, although the pin has the deployed value.
         if is_certain && is_property && !is_no_change(template, id, name, detail.causing_entity()) {
             names.insert(name);
         }
