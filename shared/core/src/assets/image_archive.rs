@@ -5,15 +5,20 @@
 //! - OCI image layout: `index.json` names manifests, and every file is below `blobs/sha256/` under its digest.
 //! - `docker save` before version 25, and some build tools: `manifest.json` names the configuration and the layers.
 //!
-//! A layer that is not compressed is compressed before it is published, as `docker push` does. This changes its digest,
-//! so each manifest that refers to it is written anew. So is an index that lists manifests which the archive lacks. All
-//! other manifests stay byte for byte as they are, because their digest may be known.
+//! A layer that is not compressed is compressed before it is published, as `docker push` does. That changes the digest
+//! of the layer, so each manifest that refers to the layer is written anew. An index is also written anew if it lists
+//! manifests that the archive lacks. All other manifests stay byte for byte as they are, so that they keep their
+//! digests.
 //!
-//! A caller runs a [`Scan`] over the archive and asks it for the [`image`](Scan::image). It then publishes the parts of that [`Manifest`],
-//! and at last the result of [`Manifest::to_bytes`]. A *descriptor* is the JSON object with which a manifest refers to a part: its media
-//! type, digest and size.
+//! A caller runs a [`Scan`] over the archive and asks it for the [`image`](Scan::image). It then publishes the parts of
+//! that [`Manifest`], and at last the result of [`Manifest::to_bytes`].
 //!
-//! Sources: OCI Image Format Specification ("Image Layout", "Image Manifest", "Image Index"), Docker Image Specification v1.2.
+//! A *descriptor* is the JSON object with which a manifest refers to a part: its media type, digest and size. An
+//! *index* is a manifest whose parts are other manifests, usually one for each platform. A *blob* is a layer or the
+//! configuration of an image. A *document* is a JSON file of the archive, which the scan keeps in memory.
+//!
+//! Sources: OCI Image Format Specification ("Image Layout", "Image Manifest", "Image Index"), Docker Image
+//! Specification v1.2.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,6 +41,8 @@ const MAX_FILES: usize = 10_000;
 const MAGIC_LENGTH: u64 = 4;
 /// How deep image indexes may be nested.
 const MAX_INDEX_DEPTH: usize = 4;
+/// The path of the top folder of an archive.
+const ROOT_FOLDER: &str = "";
 
 const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
@@ -52,7 +59,8 @@ pub struct Scan {
     /// The size of all JSON documents, in bytes.
     document_bytes: usize,
     next: NextRead,
-    /// The name, link target and size that extension headers have given to the next entry. They replace those in its own header.
+    /// The name, link target and size that extension headers have given to the next entry, such as a name that is too
+    /// long for a tar header. They replace the values in the entry's own header.
     overrides: HeaderOverrides,
 }
 
@@ -152,7 +160,8 @@ impl Scan {
     /// files or documents.
     pub fn supply(&mut self, bytes: &[u8]) -> Result<()> {
         let wanted_length = self.wanted().map_or(0, |range| range.end - range.start);
-        // No bytes instead of a header are the end of the archive. It may lack the two empty blocks that mark its end.
+        // Two empty blocks usually mark the end of a tar, but an archive may lack them. So the scan is also complete if
+        // there are no bytes where the next header would begin.
         if bytes.is_empty() && matches!(self.next, NextRead::Header(_)) {
             self.next = NextRead::Nothing;
             return Ok(());
@@ -230,7 +239,7 @@ impl Scan {
         let size = if is_extension { size_in_header } else { self.overrides.size.unwrap_or(size_in_header) };
         let content_start = header_offset + TAR_BLOCK_SIZE;
         let content = content_start..content_start.checked_add(size).ok_or_else(not_a_tar_error)?;
-        // The padding of the content and the next header need offsets too.
+        // A damaged header may state a huge size. The offsets of the padding and of the next header must not overflow.
         if content.end > u64::MAX - 2 * TAR_BLOCK_SIZE {
             return Err(not_a_tar_error());
         }
@@ -244,13 +253,14 @@ impl Scan {
 
         let overrides = std::mem::take(&mut self.overrides);
         let name = overrides.name.unwrap_or_else(|| lossy_text(&header.path_bytes()));
-        let name = normalized("", &name);
+        let name = normalized(ROOT_FOLDER, &name);
         if kind.is_symlink() || kind.is_hard_link() {
             let target =
                 overrides.link.unwrap_or_else(|| lossy_text(&header.link_name_bytes().unwrap_or_default()));
-            // Symbolic links are relative to their folder, and hard links to the archive.
-            let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
-            let target = normalized(if kind.is_symlink() { folder } else { "" }, &target);
+            // The target of a symbolic link is relative to the link's folder, and that of a hard link to the root.
+            let link_folder = name.rsplit_once('/').map_or(ROOT_FOLDER, |(folder, _)| folder);
+            let base_folder = if kind.is_symlink() { link_folder } else { ROOT_FOLDER };
+            let target = normalized(base_folder, &target);
             self.insert(name, Entry::Link(target))?;
             return Ok(NextRead::Header(next_header_offset(&content)));
         }
@@ -286,8 +296,8 @@ impl Scan {
 
     /// Finds a file by its name, and follows links.
     fn file(&self, name: &str) -> Option<&ArchivedFile> {
-        let mut name = normalized("", name);
-        // A chain of links that does not end leads to nothing.
+        let mut name = normalized(ROOT_FOLDER, name);
+        // Links may form a cycle. A chain without a cycle takes at most as many steps as the archive has entries.
         for _ in 0..MAX_FILES.min(self.files.len()) {
             match self.files.get(&name)? {
                 Entry::File(file) => return Some(file),
@@ -305,14 +315,15 @@ impl Scan {
         Ok(Some((bytes, document)))
     }
 
-    /// Returns what has to be published. If the archive has several images, it is the last one, whose name `docker load`
-    /// prints last.
+    /// Returns the manifest of the image to publish. If the archive has several images, the last one is chosen. That is
+    /// the image whose name `docker load` prints last.
     ///
-    /// Fails with `InvalidAssembly` if the archive has no image or if a part of it is missing.
+    /// Fails with `InvalidAssembly` if the archive has no image, or lacks a part of the image.
     pub fn image(&self) -> Result<Manifest> {
         if let Some((_, index)) = self.document("index.json")? {
             let manifests = index["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
-            // Images that are not for the platform of the machine may be missing.
+            // `index.json` may list images that the archive lacks, such as those for other platforms than that of the
+            // machine which saved it. These are skipped.
             for descriptor in manifests.iter().rev() {
                 if let Some(manifest) = self.oci_manifest(descriptor, 0)? {
                     return Ok(manifest);
@@ -346,20 +357,21 @@ impl Scan {
 
         // The document is an index of manifests, usually one for each platform.
         let mut present_children = Vec::new();
-        let mut image_positions = Vec::new();
+        let mut runnable_positions = Vec::new();
         for (position, child) in children.iter().enumerate() {
             let Some(manifest) = self.oci_manifest(child, depth + 1)? else { continue };
             present_children.push((position, manifest));
-            if is_image(child) {
-                image_positions.push(position);
+            if is_runnable_image(child) {
+                runnable_positions.push(position);
             }
         }
 
-        // `docker save` exports only the platforms that it has. If that leaves a single image, it is published without the index.
+        // `docker save` exports only the platforms that the machine has. For example, the index lists `amd64` and
+        // `arm64`, but the archive has only `amd64`. That single image is then published without the index.
         let lacks_children = present_children.len() < children.len();
-        if lacks_children && image_positions.len() <= 1 {
+        if lacks_children && runnable_positions.len() <= 1 {
             let only_image =
-                present_children.into_iter().find(|(position, _)| image_positions.contains(position));
+                present_children.into_iter().find(|(position, _)| runnable_positions.contains(position));
             return Ok(only_image.map(|(_, manifest)| manifest));
         }
         let parts = Parts::Children(present_children);
@@ -389,6 +401,8 @@ impl Scan {
 
         let content = file.content.clone();
         let media_type = descriptor["mediaType"].as_str().unwrap_or_default();
+        // An uncompressed layer has a media type such as `application/vnd.oci.image.layer.v1.tar`. If its first bytes
+        // show that it is compressed nevertheless, it is published as it is.
         let is_uncompressed_layer =
             media_type.rsplit('.').next() == Some("tar") && file.compression == Compression::None;
         if is_uncompressed_layer {
@@ -406,7 +420,8 @@ impl Scan {
         self.file(name).ok_or_else(|| damaged(&format!("lacks the file `{name}`, which its manifest lists")))
     }
 
-    /// Returns the manifest for an image in `manifest.json`.
+    /// Builds the manifest for an entry of `manifest.json`. That entry only names the files of the configuration and
+    /// the layers, so a registry would not accept it as a manifest.
     fn docker_manifest(&self, image: &Value) -> Result<Manifest> {
         let config_file = self.required_file(&image["Config"])?;
         let config_bytes = config_file.document.as_deref().unwrap_or_default();
@@ -460,7 +475,8 @@ pub struct Manifest {
 pub enum Parts {
     /// The configuration, followed by the layers.
     Blobs(Vec<Blob>),
-    /// The manifests of an index that the archive has, each with its position in the list `manifests` of that index.
+    /// The manifests that an index lists, without those that the archive lacks. Each comes with its position in the
+    /// list `manifests` of the index.
     Children(Vec<(usize, Manifest)>),
 }
 
@@ -483,7 +499,8 @@ pub struct Published {
 }
 
 impl Manifest {
-    /// Returns the manifest for the registry. `published` are its parts, in their order.
+    /// Returns the manifest to send to the registry. `published` has the digest and the size with which each of `parts`
+    /// was published, in the order of `parts`.
     pub fn to_bytes(&self, published: &[Published]) -> Vec<u8> {
         let mut document = self.document.clone();
         let is_changed = match &self.parts {
@@ -574,7 +591,7 @@ fn header_checksum(block: &[u8]) -> u32 {
 
 /// Whether a manifest in an index is an image that runs, and not an attestation about one. Docker gives an attestation
 /// the platform `unknown/unknown`.
-fn is_image(descriptor: &Value) -> bool {
+fn is_runnable_image(descriptor: &Value) -> bool {
     descriptor["platform"]["os"] != "unknown"
 }
 
@@ -591,7 +608,7 @@ fn next_header_offset(content: &Range<u64>) -> u64 {
 /// Returns a path without `.` and `..`. It is relative to a folder, unless it begins with `/`.
 fn normalized(folder: &str, path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
-    let base = if path.starts_with('/') { "" } else { folder };
+    let base = if path.starts_with('/') { ROOT_FOLDER } else { folder };
     for segment in base.split('/').chain(path.split('/')) {
         match segment {
             "" | "." => {}

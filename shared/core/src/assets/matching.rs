@@ -1,11 +1,12 @@
 //! Decides whether a text names the *old storage*, which is the bucket and the repository of `cdk bootstrap`, and whether it refers to an
 //! asset of the assembly. Such a name is *redirected*: replaced by the name of cdkd's own bucket or repository.
 //!
-//! The characters before and after a name decide whether it is complete: `….backup` and `my-…` are other
-//! buckets. If a neighbouring text is not known yet, it counts as a part of the name (requirements A2, A4).
+//! With the old bucket `B`, `s3://B/<hash of an asset>.zip` and `arn:aws:s3:::B/*` are redirected. `s3://B/report.csv`
+//! is kept, because no asset has that key.
 //!
-//! With the old bucket `B`, `s3://B/<hash of an asset>.zip` and `arn:aws:s3:::B/*` are redirected. `s3://B/report.csv` is kept, because
-//! no asset has that key.
+//! The characters before and after a name decide whether it is complete: `B.backup` and `my-B` are other buckets. A
+//! neighbouring text may not be known yet, as in an `Fn::Join` of `B` and the attribute of a resource. The unknown text
+//! then counts as a part of the name, so `B` is not redirected (requirements A2, A4).
 //!
 //! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why.
 
@@ -18,16 +19,17 @@ use super::table::{Redirection, StorageKind};
 /// The text that comes directly before or after the text that is searched, such as the adjacent item of a `Fn::Join`.
 #[derive(Clone, Debug)]
 pub(super) struct Neighbour<'e> {
-    /// The part of it that is known.
+    /// The known text that directly touches the searched text.
     pub text: Cow<'e, str>,
-    /// Whether unknown text lies beyond the known part, seen from the text that is searched.
+    /// Whether unknown text lies on the far side of `text`. For example, the searched text is followed by `/logs-` and
+    /// then by the attribute of a resource. `text` is then `/logs-`, and this field is true.
     pub continues_unknown: bool,
 }
 
 impl Neighbour<'_> {
     /// The text that is searched has nothing on this side.
     pub const NOTHING: Neighbour<'static> = Neighbour { text: Cow::Borrowed(""), continues_unknown: false };
-    /// There is something, but nothing is known about it.
+    /// An unknown value, such as the attribute of a resource, directly touches the text that is searched.
     pub const UNKNOWN: Neighbour<'static> = Neighbour { text: Cow::Borrowed(""), continues_unknown: true };
 
     pub fn is_nothing(&self) -> bool {
@@ -35,11 +37,13 @@ impl Neighbour<'_> {
     }
 }
 
-/// What tells a reference to an asset from one to another object in the old storage.
+/// The facts that decide whether a key in the old storage belongs to an asset, or to another object such as
+/// `report.csv`.
 #[derive(Clone, Copy)]
 pub(super) struct KnownAssets<'s> {
-    /// The object keys and image tags of all assets. The rewrite has them, but they are not stored for the later steps
-    /// of a run, which have `None`. There, every key counts as that of an asset, unless its reference is in `kept`.
+    /// The object keys and image tags of all assets. Only the rewrite of the templates has them. They are not stored,
+    /// so the later steps of a run have `None`. Those steps take every key for that of an asset, unless `kept` has the
+    /// reference.
     pub keys: Option<&'s BTreeSet<String>>,
     /// The references that the rewrite has left unchanged, because they do not refer to an asset. Each has the form
     /// `STORAGE/KEY`.
@@ -56,8 +60,10 @@ pub(super) enum Action<'t> {
     Keep(String),
 }
 
-/// Decides what happens to the name `redirection.from` at the range `name_range` of a text between two neighbours.
-/// Returns `None` if it is only a part of another name.
+/// Decides whether one occurrence of the old name `redirection.from` is redirected or kept. The name is at `name_range`
+/// in `text`, and `before` and `after` are the neighbours of `text`.
+///
+/// Returns `None` if the occurrence is only a part of a longer name, or may be so because unknown text touches it.
 pub(super) fn decide<'t>(
     known_assets: &KnownAssets<'_>,
     redirection: &'t Redirection,
@@ -95,13 +101,13 @@ pub(super) fn decide<'t>(
 fn is_not_an_asset(known_assets: &KnownAssets<'_>, redirection: &Redirection, key: &str) -> bool {
     match known_assets.keys {
         Some(keys) => {
-            // A folder that contains assets counts as an asset.
+            // A key such as `prefix/` counts as an asset if the key of an asset begins with it.
             let is_folder_with_assets =
                 key.ends_with('/') && keys.iter().any(|asset_key| asset_key.starts_with(key));
             !keys.contains(key) && !is_folder_with_assets
         }
 
-        // Without the keys, only the references that an earlier rewrite has kept are known to be no assets.
+        // A later step of the run lacks the keys. It relies on the references that the rewrite has kept.
         None => known_assets.kept.contains(&format!("{}/{key}", redirection.from)),
     }
 }
@@ -126,40 +132,44 @@ fn name_may_begin_after(text: &str, continues_unknown: bool) -> bool {
 
 /// Whether a name may end before this text. `continues_unknown` says that unknown text comes after it.
 fn name_may_end_before(text: &str, continues_unknown: bool) -> bool {
-    let Some(rest) = text.strip_prefix('.') else {
+    let Some(after_dot) = text.strip_prefix('.') else {
         return match text.bytes().next() {
             None => !continues_unknown,
             Some(first) => !is_name_character(first),
         };
     };
-    // After a dot, the name ends only if the dot ends a sentence or begins the host name of S3 or ECR.
-    match rest.chars().next() {
+    // The name of a bucket may contain dots, as `B.backup` does. So a dot ends the name only if it ends a sentence, or
+    // begins the host name of S3 or ECR, as in `B.s3.amazonaws.com`.
+    match after_dot.chars().next() {
         None => !continues_unknown,
         Some(next) => {
             let ends_sentence = next.is_whitespace() || matches!(next, '"' | '\'' | '`');
-            let begins_host = ["s3.", "s3-", "dkr."].iter().any(|host| rest.starts_with(host));
+            let begins_host = ["s3.", "s3-", "dkr."].iter().any(|host| after_dot.starts_with(host));
             ends_sentence || begins_host
         }
     }
 }
 
-/// Returns the object key or image tag that follows a name. It is `None` if there is none, if it is a
-/// pattern, or if a part of it is not known yet.
+/// Returns the object key or image tag that follows the name of a bucket or repository. Returns `None` in these cases:
+///
+/// - No key follows, as in `arn:aws:s3:::B`.
+/// - The key goes on with a wildcard or a variable, as in `B/logs-*` or `B/${FILE}`.
+/// - The key reaches the end of the known text, and `continues_unknown` says that unknown text follows.
 fn key_or_tag(kind: StorageKind, text_after_name: &str, continues_unknown: bool) -> Option<&str> {
-    let (key, rest) = match kind {
+    let (key, after_key) = match kind {
         StorageKind::Bucket => split_off_object_key(text_after_name)?,
         StorageKind::Repository => split_off_image_tag(text_after_name)?,
     };
     // A dot at the end is the end of a sentence.
     let key = key.trim_end_matches('.');
-    let is_incomplete =
-        if rest.is_empty() { continues_unknown } else { begins_with_wildcard_or_variable(rest) };
-    if key.is_empty() || is_incomplete { None } else { Some(key) }
+    let runs_into_unknown_text = after_key.is_empty() && continues_unknown;
+    let is_pattern = begins_with_wildcard_or_variable(after_key);
+    if key.is_empty() || runs_into_unknown_text || is_pattern { None } else { Some(key) }
 }
 
 /// Splits the text after the name of a bucket into the object key and the text after the key.
 fn split_off_object_key(text_after_name: &str) -> Option<(&str, &str)> {
-    // In a virtual-hosted-style URL, the key follows the host.
+    // In a URL such as `https://B.s3.amazonaws.com/KEY`, the rest of the host name comes before the key.
     let path = if text_after_name.starts_with('.') {
         let host_end = text_after_name.bytes().position(|c| !(is_name_character(c) || c == b'.'))?;
         text_after_name.get(host_end..)?
@@ -170,7 +180,8 @@ fn split_off_object_key(text_after_name: &str) -> Option<(&str, &str)> {
     Some(split_at_or_end(key, key.find(ends_object_key)))
 }
 
-/// Whether a character is white space, or quotes, separates or expands text.
+/// Whether a character ends an object key in a longer text, such as a shell script, a JSON document or a URL. White
+/// space, quotes, brackets, separators and wildcards do.
 fn ends_object_key(c: char) -> bool {
     // Most characters of a key are letters and digits, so these are ruled out first.
     if c.is_ascii_alphanumeric() {

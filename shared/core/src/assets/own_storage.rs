@@ -1,9 +1,10 @@
-//! Finds the buckets and repositories that an app has chosen for its assets, by searching the records of deployed resources. The
-//! default storage of `cdk bootstrap` and of cdkd is left out.
+//! Finds the buckets and repositories that an app has chosen for its assets, by searching the records of deployed
+//! resources. The default storage of `cdk bootstrap` and of cdkd is left out.
 //!
-//! An upgrade of cdkd puts them into the parameter `AssetStorage` of the installation, which allows publishing to them
-//! (requirement U5). A bucket counts only if it is named together with the hash of an asset, as in `{"S3Bucket":
-//! "my-assets", "S3Key": "<hash>.zip"}`, so that a bucket which merely holds data does not become writable.
+//! An upgrade of cdkd puts the names that were found into the installation's parameter `AssetStorage`, which allows
+//! cdkd to publish there (requirement U5). A bucket that merely holds data must not become writable that way. So a name
+//! counts only if it appears together with the hash of an asset, as in `{"S3Bucket": "my-assets", "S3Key":
+//! "<hash>.zip"}`.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use super::table::{StorageKind, bootstrap_environment};
 /// The prefixes of the default names that `cdkd-bootstrap` gives to storage.
 const CDKD_PREFIXES: [&str; 2] = ["cdkd-assets-", "cdkd-container-assets-"];
 
-/// Returns the names of the app's own asset storage that a record mentions. The record is plain JSON, so it may have any version.
+/// Returns the names of the app's own asset storage that a record mentions. The record is plain JSON, so it may have
+/// any version. A repository counts only if it is in the registry of `account`.
 pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
     let mut found_storage = Vec::new();
     for resource_state in record["resources"].as_object().into_iter().flat_map(|states| states.values()) {
@@ -25,15 +27,16 @@ pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
     for (kind, name) in found_storage {
         let is_default = bootstrap_environment(kind, name).is_some()
             || CDKD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        if is_single_name(name) && !is_default {
+        if is_plain_storage_name(name) && !is_default {
             names.insert(name.to_owned());
         }
     }
     names
 }
 
-/// Whether a text means exactly one bucket or repository in the parameter `AssetStorage`, where a comma or a star would mean several.
-fn is_single_name(name: &str) -> bool {
+/// Whether a text has only the characters of a bucket or repository name. In the parameter `AssetStorage`, a text such
+/// as `a,b` or `my-*` would allow publishing to several buckets.
+fn is_plain_storage_name(name: &str) -> bool {
     !name.is_empty()
         && name
             .bytes()
@@ -44,6 +47,7 @@ fn is_single_name(name: &str) -> bool {
 fn collect_storage<'v>(value: &'v Value, account: &str, found: &mut Vec<(StorageKind, &'v str)>) {
     match value {
         Value::String(text) => {
+            // An address may be part of a longer text, such as `aws s3 cp 's3://BUCKET/KEY' …` in a script.
             let words = text.split(|letter: char| letter.is_whitespace() || "\"'=,".contains(letter));
             found.extend(words.filter_map(|word| storage_in_address(word, account)));
         }
@@ -52,7 +56,7 @@ fn collect_storage<'v>(value: &'v Value, account: &str, found: &mut Vec<(Storage
             for (name, field) in fields {
                 if is_bucket_of_asset(name, fields) {
                     for bucket in string_or_strings(field) {
-                        // The bucket may be given as an ARN.
+                        // The bucket may be given as `arn:aws:s3:::BUCKET`, where the name follows the last colon.
                         found.push((StorageKind::Bucket, bucket.rsplit(':').next().unwrap_or(bucket)));
                     }
                 }
@@ -63,23 +67,27 @@ fn collect_storage<'v>(value: &'v Value, account: &str, found: &mut Vec<(Storage
     }
 }
 
-/// Whether a property names a bucket, and one of its `siblings` has the matching key with the hash of an asset.
+/// Whether a property names the bucket of an asset. For example, `S3Bucket` does if its `siblings`, the properties of
+/// the same object, have an `S3Key` with the hash of an asset.
 fn is_bucket_of_asset(property: &str, siblings: &Map<String, Value>) -> bool {
     siblings
         .iter()
         .any(|(name, value)| is_key_of(name, property) && string_or_strings(value).any(has_asset_hash))
 }
 
-/// Whether two properties belong together, as `S3Key` and `S3Bucket` do, or `SourceObjectKeys` and `SourceBucketNames`.
+/// Whether one property has the object key for the bucket in another property, judged by their names. The name of the
+/// key property has to contain `key`, and to begin with the text that comes before `bucket` in the other name.
+///
+/// For example, `S3Key` belongs to `S3Bucket`, and `SourceObjectKeys` belongs to `SourceBucketNames`.
 fn is_key_of(key_property: &str, bucket_property: &str) -> bool {
     let key_property = key_property.to_lowercase();
     let bucket_property = bucket_property.to_lowercase();
-    let Some((prefix, suffix)) = bucket_property.split_once("bucket") else { return false };
+    let Some((before_bucket, after_bucket)) = bucket_property.split_once("bucket") else { return false };
     // A property such as `BucketKey` names no bucket.
-    if suffix.contains("key") {
+    if after_bucket.contains("key") {
         return false;
     }
-    key_property.starts_with(prefix) && key_property.contains("key")
+    key_property.starts_with(before_bucket) && key_property.contains("key")
 }
 
 /// Returns a string, or those of a list.
@@ -92,7 +100,8 @@ fn has_asset_hash(text: &str) -> bool {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).any(|digits| digits.len() >= 64)
 }
 
-/// Returns the storage in the address of a file asset or an image asset.
+/// Returns the bucket in the URL of a file asset, or the repository in the URI of an image asset. Returns `None` if the
+/// address has no hash of an asset, or names the registry of another account than `account`.
 fn storage_in_address<'t>(address: &'t str, account: &str) -> Option<(StorageKind, &'t str)> {
     let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
     let (host, path) = rest.split_once('/')?;

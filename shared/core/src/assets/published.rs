@@ -1,9 +1,12 @@
 //! This module remembers which assets cdkd has published, so that an asset that is still there is not published again (requirements
 //! A7 and A8).
 //!
-//! It is not enough that an object with the right name exists: anybody with access to the bucket can write one, even with the
-//! right size (requirement U7). But S3 gives each object an `ETag`, and a registry gives each image a digest, which nobody can
-//! choose. If it is the one that cdkd got when it published the asset, then the content is still the same.
+//! It is not enough that an object with the right name exists: anybody with access to the bucket can write one, even
+//! with the right size (requirement U7). But S3 gives each object an `ETag`, and a registry gives each image a digest,
+//! which nobody can choose. So cdkd remembers the `ETag` or digest that an asset got when it was published. If the
+//! object or image still has that value, its content is still the same.
+//!
+//! The runs bucket has one document, a `PublishedAssets`, for each bucket and repository.
 
 use crate::timestamp::Timestamp;
 use std::collections::BTreeMap;
@@ -19,7 +22,8 @@ const HASH_BYTES: usize = 16;
 
 type Hash = [u8; HASH_BYTES];
 
-/// What is known about an asset before it is uploaded.
+/// What is known about an asset before it is uploaded. If one of these fields differs from the last upload, the asset
+/// does not count as unchanged. For an image, all fields are `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AssetToPublish {
     /// The size in bytes. It is unknown for an archive that is compressed during the upload.
@@ -28,16 +32,17 @@ pub struct AssetToPublish {
     pub crc32: Option<u32>,
     /// A text that identifies the content where the other fields cannot. It has one of two meanings:
     ///
-    /// - If the size is unknown, it is the [`fingerprint`](super::archive::fingerprint) of the archive.
-    /// - If the key is not a hash of the content, it is the name of the run. Every run then writes the object again,
-    ///   but only once, even if its step is retried.
+    /// - If the key is not a hash of the content, such as `site.zip`, the text is the name of the run. The existing
+    ///   object may have older content, so every run writes it again. A retried step of the same run does not.
+    /// - Otherwise, if the size is unknown, the text is the [`fingerprint`](super::archive::fingerprint) of the
+    ///   archive.
     pub content_marker: Option<String>,
 }
 
 /// The assets that cdkd has published to a bucket or a repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublishedAssets {
-    /// Maps the hash of an asset's key or tag to the hash of its [`AssetToPublish`] together with its `ETag` or digest.
+    /// Maps the hash of an object key or image tag to the `content_hash` of the asset that was published under it.
     assets: BTreeMap<Hash, Hash>,
 }
 
@@ -51,7 +56,7 @@ struct StoredDocument {
 const VERSION: u32 = 1;
 
 impl PublishedAssets {
-    /// Returns the key of the document about a bucket or repository in the runs bucket.
+    /// Returns the key under which the runs bucket has the document for `storage`, the name of a bucket or repository.
     pub fn object_key(storage: &str) -> String {
         format!("published/{storage}.json")
     }
@@ -95,7 +100,7 @@ impl PublishedAssets {
         self.assets.insert(hash(&[name]), content_hash(etag_or_digest, asset));
     }
 
-    /// Adds the assets that were published later.
+    /// Adds the assets of `later`. If both have an asset of the same name, the entry of `later` is kept.
     pub fn extend(&mut self, later: &Self) {
         self.assets.extend(&later.assets);
     }
@@ -117,6 +122,8 @@ fn stored_hashes(body: &[u8]) -> Option<Vec<u8>> {
     STANDARD_NO_PAD.decode(stored.assets).ok()
 }
 
+/// Hashes the `ETag` or digest that AWS reports together with what cdkd knows about the asset. So the hash changes if
+/// somebody overwrites the object, and also if the asset to publish is a different one.
 fn content_hash(etag_or_digest: &str, asset: &AssetToPublish) -> Hash {
     let as_text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
     let size = as_text(asset.size);
@@ -141,9 +148,11 @@ fn hash(texts: &[&str]) -> Hash {
     shortened_hash
 }
 
-/// Whether a key is a hash of the content. Its last segment up to the first dot has to be a SHA-256 in the
-/// form that CDK writes. The folder before it (`bucketPrefix`) does not matter, and the hash may differ from
-/// the id of the asset (requirements A9, A10).
+/// Whether a key is a hash of the content, as `prefix/<hash>.zip` is and `site.zip` is not.
+///
+/// The file name up to its first dot has to be a SHA-256 as CDK writes it: 64 hexadecimal digits in lower case. The
+/// folder before the file name (`bucketPrefix`) does not matter, and the hash may differ from the id of the asset
+/// (requirements A9, A10).
 pub fn is_content_addressed(key: &str) -> bool {
     let name = key.rsplit('/').next().unwrap_or_default();
     let stem = name.split('.').next().unwrap_or_default();

@@ -21,7 +21,7 @@ pub(crate) const FORGOTTEN: &str = "cdkd:forgotten";
 #[derive(Clone, Copy)]
 pub(crate) struct Forgotten<'f> {
     pub ids: &'f [LogicalId],
-    /// The ids and attributes on record, which replace the references to forgotten resources.
+    /// The values of `Ref` and `Fn::GetAtt` in the state record. They replace the references to forgotten resources.
     pub recorded: &'f dyn Resources,
     /// The path of the stack that has the template. It is empty for a root stack.
     pub path: &'f StackPath,
@@ -33,19 +33,23 @@ pub fn forgotten(template: &Template) -> impl Iterator<Item = LogicalId> {
     ids.filter_map(|id| id.as_str()?.parse().ok())
 }
 
-/// Whether resources have been taken out of a template. Its stack exists even if none is left.
+/// Whether `remove_from` has taken resources out of a template. The stack of such a template still exists, even if the
+/// template has no resource left.
 pub fn has_forgotten(template: &Value) -> bool {
     !template["Metadata"][FORGOTTEN].is_null()
 }
 
 impl Forgotten<'_> {
-    /// Takes the resources out of a template, and returns the logical ids of those that it had.
+    /// Takes the forgotten resources out of a template, and returns the logical ids that were removed.
     ///
-    /// References to them are replaced by the values on record. An exported output with such a reference is removed instead, so that the
-    /// deploy is refused while other stacks import it.
+    /// A reference to a forgotten resource is replaced by its value on record. An output that has such a reference and
+    /// an `Export` is removed instead. For example, an output exports the ARN of a forgotten queue. The deploy then
+    /// withdraws that export, and is refused while another stack imports the ARN.
     ///
     /// # Errors
-    /// Returns `InvalidInput` for a nested stack, and for a resource whose secret others use.
+    /// Returns `InvalidInput` if a forgotten resource is a nested stack, or if no literal can replace a reference. That
+    /// is the case for a secret that AWS has generated, for a value that the record lacks, and for an `Fn::GetAtt`
+    /// whose attribute name is an expression.
     pub(crate) fn remove_from(&self, template: &mut Value) -> Result<Vec<String>> {
         let resources = template["Resources"].as_object().into_iter().flatten();
         let removed_ids: Vec<String> =
@@ -169,7 +173,8 @@ impl Forgotten<'_> {
         })
     }
 
-    /// Returns the value on record for the arguments of an `Fn::GetAtt`, or `None` if they name no forgotten resource.
+    /// Returns the value on record for the list form of `Fn::GetAtt`, such as `["Queue", "Arn"]`. Returns `None` if the
+    /// list names no forgotten resource. Fails if the attribute of a forgotten resource is named by an expression.
     fn recorded_attribute(&self, arguments: &[Value]) -> Result<Option<Value>> {
         match arguments {
             [Value::String(id), Value::String(attribute)] => {
@@ -198,15 +203,16 @@ impl Forgotten<'_> {
             return Ok(None);
         }
         let address = self.path.join(logical_id);
-        let node: Node = match attribute {
+        let recorded: Node = match attribute {
             Some(attribute) => self.recorded.attribute(&address, attribute)?,
             None => self.recorded.reference(&address),
         };
         let hint = "remove the references to the resource from the app, deploy that, and try again";
 
-        // A secret that AWS has generated (`minted`) is read from the resource itself. No dynamic reference could stand for it in the
-        // template.
-        if node.secrets().iter().any(|secret| secret.minted.is_some()) {
+        // cdkd reads a generated secret from the resource itself, such as the `SecretAccessKey` of an
+        // `AWS::IAM::AccessKey`. Such a secret has no dynamic reference that could stand for it in the template.
+        let has_generated_secret = recorded.secrets().iter().any(|secret| secret.minted.is_some());
+        if has_generated_secret {
             return Err(cannot_forget_error(
                 logical_id,
                 &format!("the template uses its secret `{name}`"),
@@ -214,9 +220,9 @@ impl Forgotten<'_> {
             ));
         }
 
-        // The stored form has dynamic references instead of secrets. There is none if a part of the value is unknown.
-        let value = node.stored();
-        value.map(Some).map_err(|_| {
+        // The template gets the stored form, which has dynamic references instead of secrets. `stored` fails if a part
+        // of the value is unknown.
+        recorded.stored().map(Some).map_err(|_| {
             cannot_forget_error(
                 logical_id,
                 &format!("the template uses `{name}`, whose value cdkd has not stored"),
@@ -226,7 +232,8 @@ impl Forgotten<'_> {
     }
 }
 
-/// Returns the name and the value of the field of an object that has only one, as the call of an intrinsic function does.
+/// Returns the name and the value of an object's only field. The call of an intrinsic function has that form, as in
+/// `{"Ref": "Queue"}`. Returns `None` for any other value.
 fn only_field(expression: &Value) -> Option<(&str, &Value)> {
     let fields = expression.as_object()?;
     if fields.len() != 1 {

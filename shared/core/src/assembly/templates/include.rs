@@ -1,14 +1,22 @@
-//! Files that templates include with the macro `AWS::Include`, such as the definition of an API.
+//! Inserts the files that templates include with the macro `AWS::Include`, such as the definition of an API.
 //!
-//! A file that is an asset of the app is read from the assembly, because it may not be published yet. Any other is read from S3 once
-//! the parameters have their values. Functions in a file are evaluated like those of the template.
+//! A *call* is an object such as `{"Name": "AWS::Include", "Parameters": {"Location": "s3://…"}}`. It stands under the
+//! key `Fn::Transform` of any object, or in the section `Transform` of the template. The fields of the file are
+//! appended to the object that has this key, and replace fields of the same name. Intrinsic functions in the file are
+//! later evaluated with the rest of the template.
 //!
-//! A *call* is an object such as `{"Name": "AWS::Include", "Parameters": {"Location": "s3://…"}}`. The fields of its file are added after
-//! the other fields of the object that has the call, and replace those of the same name.
+//! The files are inserted in two passes:
 //!
-//! Sources: AWS CloudFormation Template Reference, "`AWS::Include` transform". The order of the fields is recorded in the tests of
-//! `LocalStack` (`test_change_set_fn_transform`) and in floci pull request 2886. Unlike templates, files may have YAML anchors, and numbers
-//! as keys (serverless-application-model issues 94 and 228).
+//! - `include_assets` inserts the files that are assets of the app. They come from the assembly, because they may not
+//!   be published yet.
+//! - `include_downloads` inserts all other files, which come from S3. It runs once the parameters have their values,
+//!   because a `Location` may use a parameter.
+//!
+//! Neither pass reads a file. Each names the files that it lacks, and its caller reads them and repeats the pass.
+//!
+//! Sources: AWS CloudFormation Template Reference, "`AWS::Include` transform". The order of the fields is recorded in
+//! the tests of `LocalStack` (`test_change_set_fn_transform`) and in floci pull request 2886. Unlike templates, files
+//! may have YAML anchors, and numbers as keys (serverless-application-model issues 94 and 228).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,15 +33,17 @@ use crate::json::items_or_single;
 const TRANSFORM_FUNCTION: &str = "Fn::Transform";
 const TRANSFORM_SECTION: &str = "Transform";
 const INCLUDE_MACRO: &str = "AWS::Include";
-/// A call stores the content of its file in this field until all files of its list have been read. They are inserted only then, in the
-/// order of the list, because a later file replaces the fields of an earlier one.
+/// The field in which a call keeps the content of its file, until the files of all calls in the same list are there.
+///
+/// For example, a list includes a file from S3 and then an asset. The first pass has only the asset. It cannot insert
+/// the asset yet, because the fields of the asset have to replace those of the file before it.
 const CONTENT_FIELD: &str = "cdkd:content";
 
 type Object = Map<String, Value>;
 /// Returns the file at a location, or `None` if it is not available. The call then stays in the template.
 type ReadFile<'a> = dyn FnMut(&Value) -> Result<Option<Object>> + 'a;
 
-/// What became of a template that includes files.
+/// The result of a pass over a template that includes files.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Included<Files> {
     /// The template with the content of the files instead of the calls. After `include_assets`, it still has the calls
@@ -43,8 +53,8 @@ pub(crate) enum Included<Files> {
     Missing(Files),
 }
 
-/// Puts the assets that a template includes in their places. Returns `None` if it includes no file. `documents` has the files that
-/// were read, by their canonical paths.
+/// Inserts the included files that are assets of the app. Returns `None` if the template has no call of `AWS::Include`.
+/// `documents` has the files of the assembly that have been read so far, by their canonical paths.
 ///
 /// # Errors
 /// Returns `InvalidTemplate` for a file that is no object in JSON or YAML.
@@ -56,14 +66,14 @@ pub(crate) fn include_assets(
     let Some(document) = parse_if_including(template) else { return Ok(None) };
 
     let mut unread_paths = BTreeSet::new();
-    let template = expand_template(document, &mut |location| {
+    let template = replace_calls_in_template(document, &mut |location| {
         // A file that is not an asset is left to `include_downloads`.
         let Some(path) = file_published_at(location, manifests) else { return Ok(None) };
         let Some(file) = documents.get(&path) else {
             unread_paths.insert(path);
             return Ok(None);
         };
-        parse(file)
+        parse_included_file(file)
             .map(Some)
             .map_err(|why| unusable_file_error(&path, &format!("is not a JSON or YAML object: {why}")))
     })?;
@@ -75,18 +85,19 @@ pub(crate) fn include_assets(
     }))
 }
 
-/// Puts the objects of S3 that a template includes in their places. `downloads` has those that were read, by their URIs.
-/// `evaluate` returns the text of a location, if it is known.
+/// Inserts the included files that lie in S3. `downloads` has the files that have been read so far, by their URIs.
+/// `evaluate` returns the URI for the expression in a `Location`, or `None` if it is not known before the deploy.
 ///
 /// # Errors
-/// Returns `UnsupportedIntrinsic` for a location that is not known, and `InvalidTemplate` for a wrong location or file.
+/// Returns `UnsupportedIntrinsic` for a location that is not known. Returns `InvalidTemplate` for a location that is no
+/// S3 URI, and for a file that is no object in JSON or YAML or that includes a file itself.
 pub(super) fn include_downloads(
     document: Object,
     downloads: &BTreeMap<String, Vec<u8>>,
     evaluate: impl Fn(&Value) -> Option<String>,
 ) -> Result<Included<Vec<TemplateUrl>>> {
     let mut unread_urls = Vec::new();
-    let template = expand_template(document, &mut |location| {
+    let template = replace_calls_in_template(document, &mut |location| {
         let uri = evaluate(location).ok_or_else(|| unknown_location(location))?;
         let Some(file) = downloads.get(&uri) else {
             unread_urls.push(TemplateUrl::from_s3_uri(&uri)?);
@@ -95,7 +106,7 @@ pub(super) fn include_downloads(
 
         // The location may name any object in S3, and the message of the parser could quote its content. So unlike
         // `include_assets`, this function leaves that message out.
-        let content = parse(file).map_err(|_| {
+        let content = parse_included_file(file).map_err(|_| {
             unusable_file_error(&uri, "is not a JSON or YAML object, or has short forms such as `!Sub`")
         })?;
         if has_includes(&content) {
@@ -110,7 +121,7 @@ pub(super) fn include_downloads(
 /// Returns a template as if the files that it still includes were empty.
 pub(crate) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
     let Some(document) = parse_if_including(template) else { return Cow::Borrowed(template) };
-    match expand_template(document, &mut |_| Ok(Some(Object::new()))) {
+    match replace_calls_in_template(document, &mut |_| Ok(Some(Object::new()))) {
         Ok(expanded) => Cow::Owned(expanded),
         Err(_) => Cow::Borrowed(template),
     }
@@ -121,21 +132,24 @@ pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
     // Most templates do not mention the macro, and need not be parsed.
     memchr::memmem::find(template, INCLUDE_MACRO.as_bytes())?;
 
-    // Whoever parses the template later reports what is wrong with it.
+    // Invalid JSON is no error here. The parser of templates reports it later.
     serde_json::from_slice::<Object>(template).ok().filter(has_includes)
 }
 
-/// Whether a document calls `AWS::Include`, in its section `Transform` or in an `Fn::Transform` at any depth.
+/// Whether a template or an included file has a call of `AWS::Include` that this module would replace: in the section
+/// `Transform`, or in an `Fn::Transform` at any depth that calls no other macro.
 fn has_includes(document: &Object) -> bool {
     calls(document, TRANSFORM_SECTION).iter().any(is_include)
-        || calls_only_include(document)
+        || has_transform_with_only_includes(document)
         || document.values().any(has_include_at_any_depth)
 }
 
 fn has_include_at_any_depth(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().any(has_include_at_any_depth),
-        Value::Object(fields) => calls_only_include(fields) || fields.values().any(has_include_at_any_depth),
+        Value::Object(fields) => {
+            has_transform_with_only_includes(fields) || fields.values().any(has_include_at_any_depth)
+        }
         _ => false,
     }
 }
@@ -149,17 +163,18 @@ fn is_include(call: &Value) -> bool {
     call["Name"] == INCLUDE_MACRO
 }
 
-/// Whether an object has an `Fn::Transform` that calls no macro but `AWS::Include`. An `Fn::Transform` with other macros stays in the
-/// template, so that the later check refuses it.
-fn calls_only_include(fields: &Object) -> bool {
+/// Whether an object has an `Fn::Transform` that calls no macro but `AWS::Include`. This module leaves an
+/// `Fn::Transform` unchanged if it also calls another macro.
+fn has_transform_with_only_includes(fields: &Object) -> bool {
     let macro_calls = calls(fields, TRANSFORM_FUNCTION);
     !macro_calls.is_empty() && macro_calls.iter().all(is_include)
 }
 
-/// Replaces all calls of `AWS::Include` in a template, in `Fn::Transform` and in the section `Transform`.
-fn expand_template(document: Object, read_file: &mut ReadFile<'_>) -> Result<Vec<u8>> {
+/// Replaces the calls of `AWS::Include` in a template, first in each `Fn::Transform` and then in the section
+/// `Transform`. Returns the template as JSON.
+fn replace_calls_in_template(document: Object, read_file: &mut ReadFile<'_>) -> Result<Vec<u8>> {
     let mut template = Value::Object(document);
-    expand_includes(&mut template, read_file)?;
+    replace_transform_functions(&mut template, read_file)?;
     if let Value::Object(sections) = &mut template {
         replace_calls(sections, TRANSFORM_SECTION, read_file)?;
     }
@@ -168,12 +183,14 @@ fn expand_template(document: Object, read_file: &mut ReadFile<'_>) -> Result<Vec
 }
 
 /// Replaces each `Fn::Transform` that only includes files, the innermost first.
-fn expand_includes(value: &mut Value, read_file: &mut ReadFile<'_>) -> Result<()> {
+fn replace_transform_functions(value: &mut Value, read_file: &mut ReadFile<'_>) -> Result<()> {
     match value {
-        Value::Array(items) => items.iter_mut().try_for_each(|item| expand_includes(item, read_file)),
+        Value::Array(items) => {
+            items.iter_mut().try_for_each(|item| replace_transform_functions(item, read_file))
+        }
         Value::Object(fields) => {
-            fields.values_mut().try_for_each(|field| expand_includes(field, read_file))?;
-            if calls_only_include(fields) {
+            fields.values_mut().try_for_each(|field| replace_transform_functions(field, read_file))?;
+            if has_transform_with_only_includes(fields) {
                 replace_calls(fields, TRANSFORM_FUNCTION, read_file)
             } else {
                 Ok(())
@@ -183,7 +200,8 @@ fn expand_includes(value: &mut Value, read_file: &mut ReadFile<'_>) -> Result<()
     }
 }
 
-/// Replaces the calls of `AWS::Include` under a key by the fields of their files, once all of these files have been read.
+/// Replaces the calls of `AWS::Include` under `key` by the fields of their files. `key` is `Fn::Transform` or
+/// `Transform`. Other macros in the section `Transform`, such as `AWS::Serverless-2016-10-31`, stay there.
 fn replace_calls(fields: &mut Object, key: &str, read_file: &mut ReadFile<'_>) -> Result<()> {
     let (mut includes, other_macros): (Vec<Value>, Vec<Value>) =
         calls(fields, key).iter().cloned().partition(is_include);
@@ -192,14 +210,16 @@ fn replace_calls(fields: &mut Object, key: &str, read_file: &mut ReadFile<'_>) -
     }
 
     for call in &mut includes {
-        if call.get(CONTENT_FIELD).is_none()
+        if !has_content(call)
             && let Some(content) = read_file(&call["Parameters"]["Location"])?
         {
             call[CONTENT_FIELD] = Value::Object(content);
         }
     }
-    // While a file is missing, the calls stay, and keep the files that have been read.
-    if includes.iter().any(|call| call.get(CONTENT_FIELD).is_none()) {
+
+    // While one file is missing, no file is inserted. The calls go back into the template, with the content that they
+    // have so far.
+    if !includes.iter().all(has_content) {
         includes.extend(other_macros);
         fields.insert(key.to_owned(), Value::Array(includes));
         return Ok(());
@@ -216,6 +236,11 @@ fn replace_calls(fields: &mut Object, key: &str, read_file: &mut ReadFile<'_>) -
         }
     }
     Ok(())
+}
+
+/// Whether the file of a call has been read, in this pass or in the one before.
+fn has_content(call: &Value) -> bool {
+    call.get(CONTENT_FIELD).is_some()
 }
 
 /// Adds the fields of a file at the end of an object, and removes earlier fields of the same names.
@@ -240,15 +265,17 @@ fn unknown_location(location: &Value) -> Error {
 }
 
 /// Parses an included file as JSON, or else as YAML. The error is the message of the YAML parser.
-fn parse(file: &[u8]) -> Result<Map<String, Value>, String> {
+fn parse_included_file(file: &[u8]) -> Result<Map<String, Value>, String> {
     if let Ok(object) = serde_json::from_slice(file) {
         return Ok(object);
     }
     let options = serde_saphyr::options! {
-        // A definition may repeat one part for each of its operations.
+        // The definition of an API may use one YAML anchor in each of its operations, so it can have many aliases for
+        // few anchors.
         budget: serde_saphyr::budget! { enforce_alias_anchor_ratio: false },
         leading_zero_numbers_as_strings: true,
-        // Short forms of functions, such as `!Sub`, would be lost otherwise.
+        // The parser would otherwise drop the tag of a short form such as `!Sub`, and leave its argument as a plain
+        // value.
         reject_unsupported_tags: true,
         strict_booleans: true,
         with_snippet: false,

@@ -9,8 +9,9 @@
 //! expands the template, and the second downloads the nested one. If that needs nothing itself, the third round finds
 //! nothing missing.
 //!
-//! To *expand* a template is to let CloudFormation run its macros. Parameters are *bound* once they have their values. A `Parent` is a
-//! finished template with its bound parameters, from which the `TemplateURL` and the `Parameters` of its nested stacks are evaluated.
+//! To *expand* a template is to let CloudFormation run its macros. Parameters are *bound* once they have their values.
+//! A template is *complete* once it has neither macros nor files to include. A `Parent` is a complete template with its
+//! bound parameters, from which the `TemplateURL` and the `Parameters` of its nested stacks are evaluated.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +50,8 @@ pub struct MissingTemplates {
     /// The templates into which all included files have been inserted. Each goes to `set_expanded` as it is. If it has
     /// macros, they run in a later round.
     pub with_files_included: Vec<(StackPath, Vec<u8>)>,
-    /// The exports and outputs of other stacks that a `TemplateURL` uses. The next round gets them in `KnownValues::imports`.
+    /// The exports and outputs of other stacks that a `TemplateURL` uses. The caller looks them up. The next round gets
+    /// their names in `KnownValues::reads`, and their values in `KnownValues::imports`.
     pub reads: Reads,
 }
 
@@ -62,7 +64,7 @@ pub struct KnownValues<'a> {
     pub lookups: &'a Lookups,
     /// The exports and outputs of other stacks that have been looked up so far.
     pub reads: &'a Reads,
-    /// The values of those exports and outputs.
+    /// The values of the exports and outputs that `reads` names.
     pub imports: &'a dyn Imports,
     /// The files for `AWS::Include` that have been read from S3 so far, by their URIs.
     pub included_files: &'a BTreeMap<String, Vec<u8>>,
@@ -129,8 +131,11 @@ impl SelectedStack {
         names
     }
 
-    /// Gives the parameters of the stack their values for its macros. Values from the record and defaults are copied into the stack, so
-    /// that the deploy uses the same values as the macros, whatever another run records meanwhile.
+    /// Binds the parameters of the root stack, so that its macros can run.
+    ///
+    /// A value that comes from the previous deploy or from a `Default` is also copied into `self.parameters`, as if the
+    /// manifest had it. Another run may record a different value before this run locks the stack. With the copy, the
+    /// deploy still uses the value that the macros have seen.
     ///
     /// Fails as [`macros::parameters`].
     pub fn bind_for_macros(
@@ -140,19 +145,24 @@ impl SelectedStack {
     ) -> Result<BoundParameters> {
         let bound = macros::parameters(&self.template, self.name.as_str(), sources, lookups)?;
         for (name, value) in bound.stored() {
-            if matches!(bound.sources.get(&name), Some(ParameterOrigin::Previous | ParameterOrigin::Default))
-            {
+            let is_previous_or_default = matches!(
+                bound.sources.get(&name),
+                Some(ParameterOrigin::Previous | ParameterOrigin::Default)
+            );
+            if is_previous_or_default {
                 self.parameters.insert(name, parameter_text(&value));
             }
         }
         Ok(bound)
     }
 
-    /// Fails if a renamed stack inherits a parameter value from its old name, but its macros have run with a different
-    /// default. The macros run before the inherited values are known.
+    /// Fails with `MissingParameter` if the macros of a renamed stack have run with a default, although the stack
+    /// inherits another value from its old name.
     ///
-    /// `bound` is the result of `bind_for_macros`, which has copied the defaults that the macros used into
-    /// `parameters`.
+    /// For example, the old stack was deployed with `Stage=prod`, and the default is `dev`. Macros run before the
+    /// inherited values are known, so they have expanded the template for `dev`.
+    ///
+    /// `bound` is the result of `bind_for_macros`, which has also copied the defaults into `self.parameters`.
     pub fn check_inherited(&self, inherited: &Map<String, Value>, bound: &BoundParameters) -> Result<()> {
         for (name, inherited_value) in inherited {
             if bound.sources.get(name) == Some(&ParameterOrigin::Default)
@@ -177,13 +187,17 @@ impl SelectedStack {
         ))
     }
 
-    /// Returns the templates that can be expanded or downloaded now. A nested stack waits until its parent's template is complete.
+    /// Returns the work of the next round: the files to include, the macros to run, and the nested templates to
+    /// download. A nested stack waits until its parent's template is complete.
+    ///
     /// `allowed` is the installation's parameter `Macros`: globs for the names of the user's own macros that may run.
     ///
-    /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for a macro that is not allowed.
+    /// Fails as [`Expansion::new`], for a template or an included file that is invalid, and with `UnsupportedIntrinsic`
+    /// for a macro that is not allowed.
     pub fn missing_templates(&self, known: KnownValues<'_>, allowed: &[String]) -> Result<MissingTemplates> {
-        // The templates that are in their final form. Parents come first, so each is here before its nested stacks are looked at.
-        let mut parents = BTreeMap::<&StackPath, Parent<'_>>::new();
+        // This map collects the complete templates. `templates` returns parents first, so a complete parent is in the
+        // map before the loop reaches its nested stacks.
+        let mut complete_parents = BTreeMap::<&StackPath, Parent<'_>>::new();
         let mut missing = MissingTemplates::default();
         for (path, template) in self.templates() {
             let key = path.record_key(&self.key());
@@ -191,23 +205,25 @@ impl SelectedStack {
             let bound = if path.is_root() {
                 known.parameters.clone()
             } else {
-                // A nested stack waits until its parent is complete.
-                let Some(parent) = parents.get(&parent_path) else { continue };
-                // An error is ignored here. The check of the whole stack reports it, unless a condition leaves the nested stack out.
+                let Some(parent) = complete_parents.get(&parent_path) else { continue };
+                // If the parameters cannot be bound, the nested stack goes on without values. That is no error yet,
+                // because a `Condition` may leave the nested stack out. Otherwise the check of the whole stack reports
+                // the error later.
                 bind_nested_stack(parent, &logical_id, template, key.stack.as_str(), known.lookups)
                     .unwrap_or_default()
             };
 
-            // A template takes one step in each round: first its includes, then its macros. Once it needs neither, it is searched for
-            // nested templates that have to be downloaded.
+            // A template takes one step in each round: first its files are included, and then its macros run. Once it
+            // is complete, it is searched for nested templates that have to be downloaded.
             if let Some(document) = parse_if_including(template) {
                 self.include_files(path, &document, &bound, known, &mut missing)?;
             } else if macros::needed(template).is_empty() {
                 let template = Template::parse(template, key.stack.as_str())?;
-                // The check of the whole stack reports what cannot be evaluated.
+                // If the template cannot be evaluated, its nested stacks are skipped. The check of the whole stack
+                // reports the error later.
                 if let Ok(parent) = Parent::new(&template, bound, self.pseudo_at(path), known.lookups) {
                     self.find_downloads(path, &parent, known, &mut missing)?;
-                    parents.insert(path, parent);
+                    complete_parents.insert(path, parent);
                 }
             } else {
                 let expansion = Expansion::new(template, key.stack.as_str(), &bound)?
@@ -257,10 +273,12 @@ impl SelectedStack {
                 continue;
             }
 
-            // If the URL uses values of other stacks, these have to be read in a round of their own.
-            let reads = parent.reads_of_url(&logical_id).unwrap_or_default();
-            if !known.reads.includes(&reads) {
-                missing.reads.extend(reads);
+            // The URL may use another stack, for example with an `Fn::ImportValue` for the name of the bucket. This
+            // round then only asks for that value, and a later round evaluates the URL.
+            let reads_of_url = parent.reads_of_url(&logical_id).unwrap_or_default();
+            let are_looked_up = known.reads.includes(&reads_of_url);
+            if !are_looked_up {
+                missing.reads.extend(reads_of_url);
             } else if let Ok(Some(url)) = parent.url(&logical_id, known.imports) {
                 let location = self.location_at(path).at(&logical_id);
                 let url = TemplateUrl::parse(&url).map_err(|error| error.location(&location))?;
@@ -284,9 +302,11 @@ impl SelectedStack {
         pseudo
     }
 
-    /// Takes the template of the nested stack at a path, as S3 has returned it.
+    /// Stores the template of the nested stack at a path, which the caller has downloaded from `url`. YAML is converted
+    /// to JSON.
     ///
-    /// Fails with `InvalidTemplate` if it is neither JSON nor YAML, and with `AssemblyTooLarge`.
+    /// Fails with `InvalidTemplate` if the template is neither JSON nor YAML, and with `AssemblyTooLarge` if the stack
+    /// would have too many nested stacks.
     pub fn set_downloaded(&mut self, path: &StackPath, url: &TemplateUrl, template: Vec<u8>) -> Result<()> {
         if self.nested.len() >= MAX_NESTED_STACKS {
             let message = format!("stack `{}` has more than {MAX_NESTED_STACKS} nested stacks", self.name);
