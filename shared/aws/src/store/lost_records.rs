@@ -1,16 +1,16 @@
 //! Finds state records that are [lost]: somebody has deleted or overwritten the version that cdkd wrote last. A deploy
 //! from such a record would create resources twice or forget them, so runs refuse it.
 //!
-//! This module reads the evidence from S3, and the core decides. The cheap evidence is the record itself and the
-//! *traces*, the revisions and history entries that earlier deploys have left. Only if these raise a doubt are the S3
-//! versions of the record read.
+//! This module reads the evidence from S3, and `revision/lost.rs` in `shared/core` decides. The cheap evidence is the
+//! record itself and the *traces*: the revisions and history entries that earlier deploys have left. A deploy reads the
+//! S3 versions of the record only if the cheap evidence raises a doubt.
 //!
 //! For example, somebody deletes the `state.json` of a deployed stack. Its revision is still in the bucket, which
 //! raises a doubt. The previous S3 version of the record still has resources, so the record is lost. A destroy, in
 //! contrast, deletes the traces before the record.
 //!
-//! "The tool", or "the command line tool", is the separate npm tool `cdkd`, and not `cdkdctl`. It uses the same bucket, and may delete a
-//! record legitimately.
+//! *The tool* is the separate npm tool `cdkd`, and not `cdkdctl`. It uses the same bucket, and may delete a record
+//! legitimately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,8 +60,8 @@ impl<'a> LostRecords<'a> {
         Ok(Traces::new(key, &settings.prefix, objects))
     }
 
-    /// Fails if one of the records in `tree` is lost. It calls `refuse_if_lost` only if the cheap evidence raises a doubt. If
-    /// `traces` is `None`, only the records themselves can raise one.
+    /// Does the check of `refuse_if_lost`, but only if `tree` or `traces` raises a doubt. A normal deploy therefore
+    /// reads no S3 versions. `traces` is `None` if the caller has not listed them.
     pub async fn refuse_if_doubtful_and_lost(
         self,
         key: &RecordKey,
@@ -74,7 +74,7 @@ impl<'a> LostRecords<'a> {
         Ok(())
     }
 
-    /// Fails if the record of a stack, or of one that is nested in it, is lost. Unlike `refuse_if_doubtful_and_lost`, this always reads the S3 versions.
+    /// Fails if the record of a stack or of one of its nested stacks is lost. It always reads the S3 versions.
     pub async fn refuse_if_lost(self, root: &RecordKey) -> Result<()> {
         match self.in_stack(root).await?.first() {
             Some(lost) => Err(lost.to_error()),
@@ -82,8 +82,10 @@ impl<'a> LostRecords<'a> {
         }
     }
 
-    /// Returns the lost records of a stack and its nested stacks, each after that of its parent. This reads everything anew, so
-    /// that the writes of a run in progress are seen in their order.
+    /// Returns the lost records of a stack and its nested stacks. A parent comes before its nested stacks.
+    ///
+    /// It uses nothing that the caller has read. Another run may be deploying the stack, so the order of the reads
+    /// matters: first the traces, then the root's record, and then the records of the nested stacks.
     pub fn in_stack<'f>(self, root: &'f RecordKey) -> Pending<'f, Result<Vec<LostRecord>>>
     where
         'a: 'f,
@@ -91,7 +93,9 @@ impl<'a> LostRecords<'a> {
         Box::pin(async move {
             let traces = self.traces(root).await?;
             let versions = self.read_versions(root).await?;
-            // The log is listed only if the decision depends on whether the stack's last run has completed.
+            // The last run may have saved a revision that the record does not name. Either that run has died, or the
+            // record that it wrote is lost. Only then is the log of deploys listed, which says whether the run has
+            // completed.
             let log = if traces.need_log(&versions) { Some(self.state.log().await?) } else { None };
 
             let mut lost_records = Vec::new();
@@ -115,8 +119,8 @@ impl<'a> LostRecords<'a> {
         })
     }
 
-    /// Returns the version that cdkd wrote last, if somebody has overwritten it. Returns `None` if the current version
-    /// is sound or missing, or if the bucket no longer has the overwritten one.
+    /// Returns the version that cdkd wrote last, if somebody has overwritten it, for example with an old backup.
+    /// Returns `None` if the record is sound or missing, or if the bucket no longer has the overwritten version.
     pub(crate) async fn replaced_record(self, key: &RecordKey) -> Result<Option<Record>> {
         let versions = self.read_versions(key).await?;
         Ok(lost::examine(key, versions, Evidence::None).and_then(|lost| lost.last_written))
@@ -139,8 +143,9 @@ impl<'a> LostRecords<'a> {
         }
 
         let examinations = keys_without_record.into_iter().map(|key| async move {
-            // Any trace contradicts a missing record. A stack of another region has no traces in this one.
-            let has_traces = self.traces(&key).await?.contradict(None);
+            // The folder names have no region. A stack that was deployed only elsewhere has no traces under this key.
+            let missing_record = None;
+            let has_traces = self.traces(&key).await?.contradict(missing_record);
             if has_traces { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
         Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
@@ -157,7 +162,9 @@ impl<'a> LostRecords<'a> {
 
         let examinations = trace_objects_by_stack.into_iter().map(|(key, objects)| async move {
             let traces = Traces::new(&key, &self.state.settings.prefix, objects);
-            let is_doubtful = match self.state.other_records().tree(&key, &[]).await {
+            // The stored records are judged as they are, so the journal is not read.
+            let no_journal_changes = &[];
+            let is_doubtful = match self.state.other_records().tree(&key, no_journal_changes).await {
                 Ok(tree) => raises_doubt(&tree, Some(&traces)),
                 // A record that cannot be parsed may be damaged.
                 Err(error) if error.code() == Code::InvalidState => true,
@@ -170,9 +177,10 @@ impl<'a> LostRecords<'a> {
         Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
     }
 
-    /// Writes a restored record as the latest version of a lost one. If the stack is to have no record (`is_deleted_after_write`),
-    /// an empty version is written and deleted again. That version tells later runs that the absence is intended. The
-    /// caller holds the lock.
+    /// Overwrites a lost record with `restored_record`. The caller must hold the lock of the stack.
+    ///
+    /// The user may instead accept that the stack is gone (`is_deleted_after_write`). Then an empty record is written
+    /// and deleted again. It stays as an old S3 version, and tells later runs that the record is missing on purpose.
     pub async fn replace(self, lost: &LostRecord, restored_record: &RestoredRecord) -> Result<()> {
         let store = &self.state.aws.store;
         let bucket = &self.state.settings.state_bucket;
@@ -199,9 +207,10 @@ impl<'a> LostRecords<'a> {
         Err(Error::new(Code::StateConflict, message).hint("run the command again"))
     }
 
-    /// Checks whether the command line tool has deleted a record on purpose. If so, it leaves evidence of that, so that
-    /// the record is not taken for lost later. Old versions of the lock may be the only evidence so far, and they are
-    /// removed when the caller unlocks the stack.
+    /// If the tool has destroyed the stack, this writes lasting evidence that the record is missing on purpose.
+    ///
+    /// So far, the only evidence may be an old S3 version of the tool's lock. cdkd removes all versions of the lock
+    /// when it unlocks the stack. A later run would then take the record for lost.
     pub(crate) async fn note_removal_by_tool(self, key: &RecordKey) -> Result<()> {
         if !self.read_versions(key).await?.is_removed_by_tool() {
             return Ok(());
@@ -209,13 +218,15 @@ impl<'a> LostRecords<'a> {
 
         // This writes an empty record and deletes it again, so the version that cdkd wrote last has no resources.
         let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
-        // The closure says whether a resource is in another stack, but an empty record has no resource to ask about.
+        // The closure is asked whether a resource is in another stack. An empty record has no resource to ask about.
         let empty_record = RestoredRecord::by_accepting_current(&removed, |_| false)?;
         self.replace(&removed, &empty_record).await
     }
 
-    /// Passes on the result of reading a record, but fails if somebody has overwritten the version that cdkd wrote
-    /// last.
+    /// Returns `read`, the result of reading a record, unless somebody has overwritten the version that cdkd wrote
+    /// last. In that case it fails. A missing record is not examined.
+    ///
+    /// A Lambda function that may not list S3 versions cannot check this, and gets the doubtful record.
     pub(crate) async fn unless_replaced(
         self,
         key: &RecordKey,
@@ -239,7 +250,8 @@ impl<'a> LostRecords<'a> {
         }
     }
 
-    /// Adds a hint to the error for an invalid record. The hint depends on whether an earlier version can be restored.
+    /// Adds a hint to an `InvalidState` error if the record is lost. The hint says how to restore an earlier version,
+    /// or how to go on without one. Other errors are returned unchanged.
     pub(crate) async fn with_restore_hint(self, key: &RecordKey, error: Error) -> Error {
         if error.code() != Code::InvalidState {
             return error;
@@ -289,7 +301,7 @@ impl<'a> LostRecords<'a> {
         let mut versions = try_concurrently(UNLIMITED, reads).await?.into_iter();
 
         let Some(current) = current else {
-            // The record is missing.
+            // The record is missing. Only in this case does it matter whether the tool has destroyed the stack.
             return Ok(Versions {
                 current: None,
                 earlier: versions.flatten().collect(),
@@ -303,10 +315,12 @@ impl<'a> LostRecords<'a> {
             let message = format!("the state of {key} was replaced while it was being read");
             return Err(Error::new(Code::ServiceUnavailable, message).hint("try it again"));
         };
+        // Equal `ETag`s mean equal content: somebody has copied an old version back over the record.
+        let is_repeated = earlier.iter().any(|object| object.etag == current.etag);
         Ok(Versions {
             current: Some(current_version),
             earlier: versions.flatten().collect(),
-            is_repeated: earlier.iter().any(|object| object.etag == current.etag),
+            is_repeated,
             removed_by_tool_at: None,
         })
     }
@@ -319,15 +333,17 @@ impl<'a> LostRecords<'a> {
         Ok(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
     }
 
-    /// Lists the latest versions of one object, the newest first. It reads only one page, and uses the object's key as
-    /// the prefix, because other objects could fill a page of the whole folder.
+    /// Lists the latest S3 versions of one object, the newest first. It reads only the first page of the listing. The
+    /// prefix is the object's key and not its folder, so that versions of the lock cannot push those of the record off
+    /// that page.
     async fn latest_versions(self, object_key: &str) -> Result<Vec<StoredObject>> {
-        let page =
-            self.state.aws.store.list_versions(&self.state.settings.state_bucket, object_key, None).await?;
+        let bucket = &self.state.settings.state_bucket;
+        let from_the_start = None;
+        let page = self.state.aws.store.list_versions(bucket, object_key, from_the_start).await?;
         Ok(page.versions.into_iter().filter(|object| object.key == object_key).collect())
     }
 
-    /// Returns when the command line tool has last destroyed a stack, as far as it has left a trace of that.
+    /// Returns when the tool last destroyed the stack, or `None` if neither its log nor its locks show a destroy.
     async fn removed_by_tool_at(self, key: &RecordKey) -> Result<Option<Timestamp>> {
         let settings = &self.state.settings;
         let log_key = format!("{}/{}/{}/{}", settings.prefix, key.stack, key.region, lost::LOG_OF_TOOL);
@@ -341,8 +357,7 @@ impl<'a> LostRecords<'a> {
         Ok(destroyed_at.max(locked_at))
     }
 
-    /// Returns when the command line tool last locked the stack in order to remove it, from the old versions of the
-    /// lock.
+    /// Returns when the tool last locked the stack for a destroy, according to the old S3 versions of the lock.
     async fn locked_for_removal_at(self, key: &RecordKey) -> Result<Option<Timestamp>> {
         let bucket = &self.state.settings.state_bucket;
         let locks = self.latest_versions(&key.lock(&self.state.settings.prefix)).await?;
@@ -358,8 +373,11 @@ impl<'a> LostRecords<'a> {
     }
 }
 
-/// Whether the cheap evidence suggests that one of the records in `tree` may be lost. The traces *contradict* the
-/// root's record if they show a run that began after it was written, or if they exist and the record does not.
+/// Whether the cheap evidence suggests that one of the records in `tree` may be lost. That is so if:
+///
+/// - a record looks as if somebody other than cdkd had uploaded it, or a nested stack has no record;
+/// - the history shows a run that began after the root's record was written; or
+/// - the stack has traces, but no record.
 fn raises_doubt(tree: &RecordTree, traces: Option<&Traces>) -> bool {
     tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root()))
 }

@@ -27,11 +27,12 @@ use crate::tasks::concurrently;
 #[derive(Clone, Debug)]
 pub struct Loaded {
     pub record: Record,
-    /// The `ETag` of the record, or `None` for a legacy record.
+    /// The `ETag` of `{prefix}/{stack}/{region}/state.json`, or `None` if a legacy record was read instead.
     pub etag: Option<String>,
-    /// The `ETag` of a legacy record. The next write moves the record to its current location.
+    /// The `ETag` of the legacy record, if that was read. The next write moves the record to the key with the region.
     pub legacy: Option<String>,
-    /// Whether somebody other than cdkd may have put this record there ([`lost::is_doubtful`]).
+    /// Whether somebody other than cdkd may have uploaded this record, for example from a backup
+    /// ([`lost::may_be_foreign_upload`]). Only the S3 versions can confirm that; `lost_records.rs` reads them.
     pub(crate) is_doubtful: bool,
 }
 
@@ -40,7 +41,7 @@ pub struct Loaded {
 pub struct RecordTree(pub(crate) BTreeMap<StackPath, Loaded>);
 
 impl RecordTree {
-    /// Returns the record of the root with the resource states of all nested stacks, or `None` if the stack is not on
+    /// Returns one record with the resource states of the root and of all nested stacks, or `None` if the root has no
     /// record.
     pub fn merged(&self) -> Option<Record> {
         let nested = self.nested().map(|(path, record)| (path.to_owned(), record.clone())).collect();
@@ -65,8 +66,8 @@ impl RecordTree {
         nested_stacks.any(|(logical_id, _)| !self.0.contains_key(&path.child(logical_id)))
     }
 
-    /// Returns the records that need a [`conversion`] with their keys: those that the npm tool `cdkd` has written in a newer format.
-    /// Each comes after those nested in it.
+    /// Returns the records that the npm tool `cdkd` has written in a newer format, each with its key. They need a
+    /// [`conversion`]. A nested stack comes before its parent, which is the order in which records are written.
     pub fn to_convert(&self, root: &RecordKey) -> Vec<(RecordKey, &Loaded)> {
         let in_newer_format = self.0.iter().rev().filter(|(_, loaded)| conversion::is_needed(&loaded.record));
         in_newer_format.map(|(path, loaded)| (path.record_key(root), loaded)).collect()
@@ -88,6 +89,7 @@ impl RecordTree {
 #[derive(Clone, Copy)]
 pub struct Records<'a> {
     state: &'a StateBucket,
+    /// This decides which format versions are accepted: see `StateBucket::records` and `other_records`.
     parse: fn(&[u8], &RecordKey) -> Result<Record>,
 }
 
@@ -97,8 +99,9 @@ impl StateBucket {
         Records { state: self, parse: Record::parse }
     }
 
-    /// Returns a reader for the records of stacks that the run does not work on ([`Record::parse_read_only`]). Unlike `records`, it also
-    /// accepts the known format versions of the npm tool `cdkd`.
+    /// Returns a reader for stacks that the run only looks at, such as the producer of an import. Unlike `records`, it
+    /// also accepts the newer format versions of the npm tool `cdkd`. A record that it returns must never be written
+    /// back ([`Record::parse_read_only`]).
     pub fn other_records(&self) -> Records<'_> {
         Records { state: self, parse: Record::parse_read_only }
     }
@@ -120,12 +123,14 @@ impl Records<'_> {
             let store = &self.state.aws.store;
             let bucket = &settings.state_bucket;
             let object_key = key.state(&settings.prefix);
-            // `Store::get` would list the key after a 404. This function makes a wider listing itself.
-            let mut found = store.get_version(bucket, &object_key, None).await?;
+            // After a 404, `Store::get` would list only this key. `get_version` lists nothing, so that a single listing
+            // below can look for both this key and the legacy record.
+            let current_version = None;
+            let mut found = store.get_version(bucket, &object_key, current_version).await?;
             let mut listed = Vec::new();
             if found.is_none() {
-                // S3 may answer 404 for a new record that it already lists (requirement L17). The same listing also
-                // shows whether there is a legacy record.
+                // Soon after versioning was enabled, S3 may answer 404 for a new record that it already lists
+                // (requirement L17). `get` waits until such a record can be read.
                 listed = store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack)).await?;
                 if listed.iter().any(|object| object.key == object_key) {
                     found = self.get(&object_key).await?;
@@ -134,8 +139,9 @@ impl Records<'_> {
 
             if let Some(object) = found {
                 let record = (self.parse)(&object.body, key)?;
-                let is_doubtful =
-                    lost::may_be_foreign_upload(key, &record, object.last_modified, object.nonce.is_some());
+                // cdkd stores a nonce in the metadata of each object that it writes. An upload by hand has none.
+                let has_nonce = object.nonce.is_some();
+                let is_doubtful = lost::may_be_foreign_upload(key, &record, object.last_modified, has_nonce);
                 return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None, is_doubtful }));
             }
 
@@ -147,7 +153,8 @@ impl Records<'_> {
         })
     }
 
-    /// Reads a legacy record. Its object key has no region, so it counts only if it names the region of `key` itself.
+    /// Reads a legacy record. Its object key has no region, so stacks of the same name in all regions would find it.
+    /// Returns `None` unless the region inside the record is that of `key`.
     async fn read_legacy(self, key: &RecordKey, object_key: &str) -> Result<Option<Loaded>> {
         let Some(object) = self.get(object_key).await? else { return Ok(None) };
         let record = (self.parse)(&object.body, key)?;
@@ -158,7 +165,8 @@ impl Records<'_> {
         Ok(Some(Loaded { record, etag: None, legacy: Some(object.etag), is_doubtful: false }))
     }
 
-    /// Returns the region that the legacy record of a stack names. A record without a region belongs to no region.
+    /// Returns the region that the legacy record of a stack names. Returns `None` if there is no such record, or if it
+    /// cannot be parsed or names no region.
     pub(crate) async fn region_of_legacy_record(self, stack: &StackName) -> Result<Option<Region>> {
         #[derive(Deserialize)]
         struct LegacyRecordRegion {
@@ -209,8 +217,10 @@ impl Records<'_> {
         concurrently(IN_FLIGHT, reads).await
     }
 
-    /// Reads the record of a stack and the records of its nested stacks, level by level. It finds the nested stacks
-    /// that a record lists, and those that the journal's `changes` add or remove.
+    /// Reads the record of a stack and the records of its nested stacks, level by level.
+    ///
+    /// `changes` come from the stack's journal. They are not applied, and only lead to more nested stacks. For example,
+    /// a run has died after it created a nested stack, and the parent's record does not list that stack yet.
     pub fn tree<'f>(self, root: &'f RecordKey, changes: &'f [Change]) -> Pending<'f, Result<RecordTree>>
     where
         Self: 'f,
@@ -231,7 +241,8 @@ impl Records<'_> {
                 let merged = tree.merged().unwrap_or_else(|| Record::new(root));
                 let revealed_paths = journal::nested_paths(&merged, changes);
                 next_level = revealed_paths.into_iter().filter(|path| visited.insert(path.clone())).collect();
-                // Last come the records of removed nested stacks, which no other record leads to.
+                // When all levels are read, look for nested stacks that the journal has removed. No parent lists them
+                // any more, but their records may still exist.
                 if next_level.is_empty() {
                     next_level = self.removed_but_still_stored(root, changes, &merged).await?;
                     next_level.retain(|path| visited.insert(path.clone()));
@@ -247,9 +258,9 @@ impl Records<'_> {
         self,
         root: &RecordKey,
         changes: &[Change],
-        record: &Record,
+        merged_record: &Record,
     ) -> Result<Vec<StackPath>> {
-        let removed = journal::removed_ids(record, changes);
+        let removed = journal::removed_ids(merged_record, changes);
         if removed.is_empty() {
             return Ok(Vec::new());
         }
@@ -258,7 +269,8 @@ impl Records<'_> {
         Ok(paths.filter(|path| removed.contains(&path.address())).collect())
     }
 
-    /// Lists the records of all stacks nested in a stack, at any depth, whether or not a resource state leads to them.
+    /// Lists the keys of all stored records of stacks nested in `root`, at any depth. Unlike `tree`, it also finds a
+    /// record that no parent lists.
     pub async fn nested(self, root: &RecordKey) -> Result<Vec<RecordKey>> {
         let settings = &self.state.settings;
         // The name of a nested stack begins with that of its root and a `~`, such as `App~Network`.

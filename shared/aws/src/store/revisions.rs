@@ -4,8 +4,11 @@
 //! state record names the current revision. The *history* has an entry for each recent deploy, which names the revision
 //! before that deploy, so that a rollback can return to it.
 //!
-//! Earlier versions of cdkd stored no revision, but a separate template for each stack and nested stack. These are the *templates* that
-//! this module also lists and deletes. The *versions* that its methods return are S3 versions of objects.
+//! Earlier releases of cdkd stored no revision, but a separate *template* for each stack and nested stack. This module
+//! also lists and deletes these templates.
+//!
+//! A *version* here is always an S3 version of an object. To clean up, a caller lists the versions (`list`), selects
+//! those that nothing needs (`obsolete`), and deletes them (`delete`).
 
 use std::collections::BTreeMap;
 
@@ -32,8 +35,8 @@ pub struct Revisions<'a> {
     bucket: &'a str,
     prefix: &'a str,
     key: &'a RecordKey,
-    /// How many revisions the stack keeps.
-    kept_count: usize,
+    /// How many revisions the stack keeps for rollbacks, including the current revision.
+    max_revisions: usize,
 }
 
 /// The objects that have been read, by their keys.
@@ -43,7 +46,7 @@ impl StateBucket {
     pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
         let bucket = &self.settings.state_bucket;
         let prefix = &self.settings.prefix;
-        Revisions { store: &self.aws.store, bucket, prefix, key, kept_count: self.settings.kept_revisions }
+        Revisions { store: &self.aws.store, bucket, prefix, key, max_revisions: self.settings.kept_revisions }
     }
 }
 
@@ -56,8 +59,9 @@ impl<'a> Revisions<'a> {
         RevisionSource::from_records(self.key, self.prefix, records)
     }
 
-    /// Reads the revision with the digest `hint`, which the record probably names, without waiting for the record. The
-    /// caller passes the result to `read`, which fetches whatever is still missing.
+    /// Fetches a revision while the caller is still reading the record. `hint` is the digest that the record named when
+    /// the stack was locked. The caller passes the result to `read`, which fetches the right revision if the hint was
+    /// wrong or `None`.
     pub async fn read_ahead(self, hint: Option<&Digest>) -> Result<Fetched> {
         self.fetch(hint.map(|digest| self.key.revision(self.prefix, digest))).await
     }
@@ -83,10 +87,14 @@ impl<'a> Revisions<'a> {
         }
     }
 
-    /// Returns the construct paths of the resources by their ids. Reports are of use without them, so there are none if the
-    /// revision cannot be read.
+    /// Returns the CDK construct paths of the resources by their addresses. The paths only make a report easier to
+    /// read. So if the revision cannot be read, this returns an empty map instead of an error.
     pub async fn construct_paths(self, source: &'a RevisionSource) -> BTreeMap<ResourceAddress, String> {
-        self.read(source, Fetched::new()).await.map(|revision| revision.construct_paths()).unwrap_or_default()
+        let nothing_read_ahead = Fetched::new();
+        self.read(source, nothing_read_ahead)
+            .await
+            .map(|revision| revision.construct_paths())
+            .unwrap_or_default()
     }
 
     /// Reads objects of the state bucket. Missing ones are left out.
@@ -136,8 +144,10 @@ impl<'a> Revisions<'a> {
         history::from_object_keys(current_keys, self.prefix).remove(self.key).unwrap_or_default()
     }
 
-    /// Returns the `listed` versions that neither the records nor the history need any more. If that drops entries of
-    /// the history, it first writes the marker that says that the history is incomplete.
+    /// Returns the `listed` versions that neither the records nor the history need any more. It deletes nothing.
+    ///
+    /// It may write one object. When entries of the history expire for the first time, it writes the *trimmed* marker,
+    /// which says that the oldest remaining entry is not the stack's first deploy.
     pub async fn obsolete(
         self,
         mut listed: Vec<StoredObject>,
@@ -145,9 +155,9 @@ impl<'a> Revisions<'a> {
     ) -> Result<Vec<StoredObject>> {
         let history = self.history_in(&listed);
 
-        // The current revision counts towards `kept_count`. If the record names none, no entry expires.
+        // Revisions are counted back from the current revision. If the record names none, no entry expires.
         let (expired_entries, kept_entries) = match records.revision() {
-            Some(digest) => history.split_expired(&digest, self.kept_count),
+            Some(digest) => history.split_expired(&digest, self.max_revisions),
             None => (&[][..], &history.entries[..]),
         };
         if !expired_entries.is_empty() && !history.is_trimmed {
@@ -158,8 +168,7 @@ impl<'a> Revisions<'a> {
         let expired_keys: Vec<String> =
             expired_entries.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
 
-        // From here on, `listed` keeps only the obsolete versions.
-        listed.retain(|object| {
+        let is_obsolete = |object: &StoredObject| {
             // Old S3 versions are always obsolete.
             if !object.current {
                 return true;
@@ -168,11 +177,13 @@ impl<'a> Revisions<'a> {
                 return false;
             }
             revision::is_obsolete(records, self.prefix, &object.key)
-        });
+        };
+        listed.retain(is_obsolete);
         Ok(listed)
     }
 
-    /// The history needs its own objects, unless they have expired, and the revisions that its kept entries name.
+    /// Whether an object belongs to the history and has not expired, or is a revision that a kept entry names. A
+    /// rollback of that entry's run would deploy the revision again.
     fn is_needed_by_history(
         self,
         object_key: &str,
@@ -186,12 +197,14 @@ impl<'a> Revisions<'a> {
         kept_entries.iter().any(|entry| self.key.revision(self.prefix, &entry.before) == object_key)
     }
 
-    /// Deletes the objects of a stack that a deploy has removed. If the history has a run before which the stack was
-    /// already deployed, the history and the revisions that it names stay, so that a rollback can bring the stack back.
-    /// Otherwise the history is deleted too.
+    /// Deletes the revisions and templates of a stack that is gone after a deploy. For example, the deploy has pruned
+    /// the stack, or the stack's first deploy has failed and left no resources.
+    ///
+    /// A rollback may have to bring the stack back, so the history and the revisions that it names are kept. The
+    /// exception is a history in which each run found the stack new. It has nothing to return to, and is deleted too.
     pub async fn delete_all_but_history(self) -> Result<()> {
-        let mut listed = self.list_all().await?;
-        let history = self.history_in(&listed);
+        let mut to_delete = self.list_all().await?;
+        let history = self.history_in(&to_delete);
         if history.was_deployed() {
             let mut kept_keys = vec![history::trimmed_marker(self.key, self.prefix)];
             for entry in &history.entries {
@@ -200,10 +213,10 @@ impl<'a> Revisions<'a> {
                     self.key.revision(self.prefix, &entry.before),
                 ]);
             }
-            // `listed` is what will be deleted.
-            listed.retain(|object| !object.current || !kept_keys.contains(&object.key));
+            let is_kept = |object: &StoredObject| object.current && kept_keys.contains(&object.key);
+            to_delete.retain(|object| !is_kept(object));
         }
-        self.delete(&listed).await
+        self.delete(&to_delete).await
     }
 
     /// Reads a revision that the history names. Returns `None` if it is no longer kept, or does not match its digest.
@@ -248,7 +261,8 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await.map(drop)
     }
 
-    /// Deletes all versions of the marker that [`Self::mark_failure`] writes, after a deploy that had nothing to change.
+    /// Deletes all versions of the marker that [`Self::mark_failure`] writes. This is for a deploy that had nothing to
+    /// change. Other successful deploys delete the marker with the result of `obsolete_after_success`.
     pub async fn clear_failure(self) -> Result<()> {
         let marker = history::failure_marker(self.key, self.prefix);
         let keep_current = false;
@@ -288,7 +302,8 @@ impl<'a> Revisions<'a> {
         })
     }
 
-    /// Deletes versions by their ids. So a request that arrives late cannot delete what a later run has written.
+    /// Deletes exactly the listed S3 versions, by their version ids. A later run may write the same key again, but that
+    /// creates a new version, which a delayed request of this run cannot delete.
     pub async fn delete(self, listed: impl IntoIterator<Item = &StoredObject>) -> Result<()> {
         let versions =
             listed.into_iter().filter_map(|object| Some((object.key.clone(), object.version.clone()?)));

@@ -46,7 +46,8 @@ const CONCURRENT_TEMPLATES: usize = 32;
 /// all stacks again.
 const LONG_DOCUMENT_BYTES: usize = 30_000;
 
-/// The last long document of each type that a process has read, with its digest.
+/// A cache that outlives an invocation. For each `Document::NAME`, it has the last long document that this Lambda
+/// process has parsed, with its digest. The process may serve another run next, so `cached` compares the digest.
 #[derive(Default)]
 pub(crate) struct LongDocuments(RefCell<BTreeMap<&'static str, (Digest, AnyDocument)>>);
 
@@ -54,9 +55,11 @@ type AnyDocument = Rc<dyn Any>;
 
 /// The documents of one run.
 ///
-/// A document of an earlier step is read with the digest that this step has returned. If the document was
-/// changed since, the read fails with `RunDocumentChanged`. A document from an earlier try of the same step
-/// has no such digest. It counts if it names this execution.
+/// A document of an earlier step is checked against the digest in the payload. If somebody has changed the document
+/// since, the read fails with `RunDocumentChanged`.
+///
+/// Step Functions may also retry a step that has written its document and then failed. The failed try has returned no
+/// digest. So the retry accepts the document if the execution named in it is this run's.
 #[derive(Clone, Copy)]
 pub struct RunDocuments<'a> {
     runs: &'a RunsBucket,
@@ -129,7 +132,7 @@ impl RunDocuments<'_> {
         Ok(document)
     }
 
-    /// Returns a long document about the whole run, if this process has read it before.
+    /// Returns a long document about the whole run from the cache, if it has the digest that this run expects.
     fn cached<D: Document + 'static>(&self) -> Option<Rc<D>> {
         let (digest, document) = self.runs.aws.long_documents.0.borrow().get(D::NAME)?.clone();
         let is_up_to_date = self.run.documents.get(D::NAME) == Some(&digest);
@@ -145,24 +148,26 @@ impl RunDocuments<'_> {
         self.read().await.map(Some)
     }
 
-    /// Returns the `ETag`s of the locks that a scan has found to be cdkd's own, for [`Prepared::locks`]. A *scan* searches for the
-    /// consumers of exports. It needs the locks of other tools, and does not read a lock again that is known to be cdkd's.
+    /// Returns the `ETag`s of the locks that this process knows to belong to runs of cdkd, for [`Prepared::locks`].
+    ///
+    /// The search for the consumers of an export, the *scan*, reads the locks of all stacks, because another tool may
+    /// be about to record an import. A run of cdkd records an import before it uses it, so the scan can skip its locks.
     pub fn known_locks(&self) -> Vec<String> {
         self.runs.aws.known_locks.borrow().iter().cloned().collect()
     }
 
-    /// Loads the `ETag`s that the step `prepare` has stored from `known_locks`, so that scans in this process skip
-    /// these locks. If the run has no such step or the read fails, the scans read the locks themselves.
+    /// Adds the `ETag`s in `Prepared::locks` to the `known_locks` of this process, so that its scans skip these locks.
+    /// If the run has no step `prepare` or the read fails, nothing is added, and the scans read the locks.
     pub async fn recall_locks(&self) {
         if let Ok(Some(prepared)) = Box::pin(self.read_if_written::<Prepared>()).await {
             self.runs.aws.known_locks.borrow_mut().extend(prepared.locks.iter().cloned());
         }
     }
 
-    /// Like [`Self::recall_locks`], for a step that seldom scans. The extra read pays off only if the run has many
-    /// locks.
+    /// Calls [`Self::recall_locks`] only in a large run. This is for a step that seldom scans, where the extra read of
+    /// `Prepared` pays off only if the run holds many locks.
     pub async fn recall_locks_of_large_run(&self) {
-        // Only a large run, which deploys its stacks in batches, has this document.
+        // Only a large run, which deploys its stacks in waves, has this document.
         if self.run.documents.contains_key(WaveQueue::NAME) {
             self.recall_locks().await;
         }
@@ -200,9 +205,11 @@ impl RunDocuments<'_> {
         run::read(key, &self.read_body(key).await?, digest)
     }
 
-    /// Awaits `work`, and meanwhile prefetches the stack's templates and those of its documents whose names
-    /// `is_wanted` accepts. Their digests are checked when they are used. `work` never waits for the prefetch: it reads a document
-    /// itself if that has not arrived yet.
+    /// Awaits `work`, and meanwhile prefetches documents that it will probably read: the run's configuration, the
+    /// stack's templates, and the stack's documents whose names `is_wanted` accepts.
+    ///
+    /// `work` never waits for the prefetch. If a document has not arrived yet, `work` reads it from S3 itself. The
+    /// digest of a prefetched document is checked when the document is used.
     pub async fn while_reading_ahead<T>(
         &self,
         stack: &StackRef,
@@ -210,7 +217,7 @@ impl RunDocuments<'_> {
         work: impl Future<Output = T>,
     ) -> T {
         match future::select(pin!(work), pin!(self.read_ahead(stack, is_wanted))).await {
-            Either::Left((done, _)) => done,
+            Either::Left((output, _unfinished_prefetch)) => output,
             Either::Right(((), work)) => work.await,
         }
     }
@@ -233,13 +240,15 @@ impl RunDocuments<'_> {
         let Ok(body) = self.read_body(&object_key).await else { return };
         let config: Result<RunConfig> =
             run::read(&object_key, &body, self.run.documents.get(RunConfig::NAME));
+        // The configuration was parsed here only to find the templates. `read` parses and checks the bytes again.
         self.runs.read_ahead.borrow_mut().insert(object_key, body);
         if let Ok(config) = config {
             self.read_templates_ahead(&config, stack_key).await;
         }
     }
 
-    /// Reads the templates of a stack before they are needed. A failure shows when they are used.
+    /// Prefetches the templates of a stack. Errors are ignored, because `inputs` reads again what has not arrived, and
+    /// reports the error then.
     pub async fn read_templates_ahead(&self, config: &RunConfig, key: &RecordKey) {
         let Ok(StackConfig { templates, .. }) = config.deploy().and_then(|task| task.stack(key)) else {
             return;
@@ -282,8 +291,8 @@ impl RunDocuments<'_> {
         Ok(object.map(|object| object.body))
     }
 
-    /// Reads the document about a stack that an earlier try of this step has written. Returns it with the
-    /// stack in the form that later steps need, or `None` if there is none.
+    /// Reads the document about a stack that an earlier try of this step has written, or returns `None` if there is
+    /// none. Also returns `stack` with the digest of that document, for the payload of the next step.
     ///
     /// Fails as [`run::read_own`].
     pub async fn read_earlier_try<D: Document>(&self, stack: &StackRef) -> Result<Option<(D, StackRef)>> {
@@ -318,8 +327,8 @@ impl RunDocuments<'_> {
         run::read_own(key, &body, self.run)
     }
 
-    /// Writes a document about the whole run. Returns the run with the digest of the document, as later steps
-    /// need it.
+    /// Writes a document about the whole run. Returns the run with the document's digest, for the payload of the next
+    /// step.
     pub async fn write<D: Document>(&self, document: &D) -> Result<Run> {
         let digest = self.put(&self.run.document(D::NAME), document).await?;
         Ok(self.run.clone().with_document(D::NAME, digest))
@@ -361,8 +370,7 @@ impl RunDocuments<'_> {
         Ok(self.run.clone().with_document(&name, digest))
     }
 
-    /// Writes a document about a stack. Returns the stack with the digest of the document, as later steps
-    /// need it.
+    /// Writes a document about a stack. Returns `stack` with the document's digest, for the payload of the next step.
     pub async fn write_of<D: Document>(&self, stack: &StackRef, document: &D) -> Result<StackRef> {
         self.write_named(stack, D::NAME, document).await
     }
@@ -391,12 +399,13 @@ impl RunDocuments<'_> {
         Ok(matches!(written, Written::Yes(_)))
     }
 
-    /// Writes a document about a stack, unless an earlier try of this step has written it. In that case `merge` gets
-    /// the earlier document and the new one. It returns the one that counts, and `true` if that has to be written. It
-    /// may return `false` only with the unchanged earlier document, because the digest is then that of the stored
-    /// bytes.
+    /// Writes a document about a stack, but does not blindly overwrite what an earlier try of this step has written.
     ///
-    /// Returns the document that counts, and the stack with its digest. Fails as [`run::read_own`].
+    /// If an earlier try has written the document, this calls `merge(earlier, document)`. `merge` returns the document
+    /// to use, and whether it must be written. It may return `false` only together with the unchanged earlier document,
+    /// because the digest is then computed from the stored bytes.
+    ///
+    /// Returns the document to use, and `stack` with its digest. Fails as [`run::read_own`].
     pub async fn write_once<D: Document>(
         &self,
         stack: &StackRef,
@@ -414,7 +423,8 @@ impl RunDocuments<'_> {
         let stored_body = self.read_body(&key).await?;
         let (document, must_write) = match run::read_own(&key, &stored_body, self.run)? {
             Some(earlier) => merge(earlier, document),
-            // The stored document belongs to another execution with the same name: a deploy and a destroy can share one.
+            // A deploy and a destroy can have the same run name, and so the same object keys. The stored document is
+            // from the other execution, and is overwritten.
             None => (document, true),
         };
         let digest =

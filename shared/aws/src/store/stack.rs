@@ -92,17 +92,20 @@ pub struct Session {
     pub run: Run,
     /// The random value that identifies this holding of the lock.
     pub nonce: String,
-    /// The journal as this invocation found it.
+    /// The journal as this invocation found it on entering. It never changes, and shows what earlier invocations have
+    /// left unfinished.
     pub found: Journal,
+    /// Appends the entries of this invocation to the journal, and renews its fence.
     pub journal: Rc<Writer>,
     /// The value of `AWS::StackId`.
     pub stack_id: String,
     lease: Lease,
-    /// The records that were read while the stack was entered, until somebody takes them.
-    records: RefCell<Option<StackRecordStore>>,
-    /// Whether the stack is known to have had a record when the run began. If so, `record` checks whether a missing
-    /// record was deleted by somebody else. `false` means only that this is not known.
-    had_record: bool,
+    /// The records that were read while the stack was entered. The first call of `record` takes them, which saves a
+    /// read. Later calls read from S3.
+    records_read_on_entry: RefCell<Option<StackRecordStore>>,
+    /// Whether the stack should have a stored record. If it has none, `record` then checks whether somebody has deleted
+    /// it. `false` does not mean that the stack is new, but only that this step does not know.
+    expects_record: bool,
 }
 
 impl Session {
@@ -122,8 +125,9 @@ impl Session {
         Ok((work_result, session.journal.next_number()))
     }
 
-    /// Does the last work of the run on a stack, as [`Session::work_on`]. If it succeeds, everything has to be on record, because
-    /// journal and lock are removed.
+    /// Does the last work of the run on a stack, as [`Session::work_on`]. If `work` succeeds, the stack is closed,
+    /// which removes the journal and the lock. So `work` must have saved all changes of the journal in the state
+    /// record.
     pub async fn work_and_close<T>(
         invocation: &Invocation,
         run: &Run,
@@ -151,8 +155,10 @@ impl Session {
         Ok((session, work_result?))
     }
 
-    /// Works on several stacks at the same time, as [`Session::work_on`]. The stacks are left with a checkpoint even if
-    /// `work` fails, so `work` has to leave the records as they should stay.
+    /// Works on several stacks at the same time, as [`Session::work_on`].
+    ///
+    /// Even if `work` fails, each journal gets a *checkpoint*, after which nobody replays its earlier changes. So
+    /// before `work` returns, it must save every change that is to be kept in the state records.
     ///
     /// If several stacks fail, a retryable error is returned first, because the whole step is then tried again.
     pub async fn work_on_all<T>(
@@ -171,7 +177,7 @@ impl Session {
         let work_result = match while_renewing_leases(&sessions, Box::pin(work(&sessions))).await {
             Ok(work_result) => work_result,
             Err(lease_error) => {
-                // The work was dropped in the middle, so nobody knows whether everything is on record.
+                // The work was dropped in the middle, and may not have saved the records. So no checkpoint is written.
                 concurrently(UNLIMITED, sessions.iter().map(Session::leave_after_failure)).await;
                 return Err(lease_error);
             }
@@ -214,8 +220,9 @@ impl Session {
         Error::first(results.into_iter().filter_map(Result::err).collect())
     }
 
-    /// Takes the lock of a stack, works on its documents, and unlocks the stack. What an earlier run left in the journal is
-    /// put on record first.
+    /// Takes the lock of a stack, does `work`, and unlocks the stack, all in one invocation. A scrub does this, for
+    /// example. If an earlier run has left changes in the journal, they are saved in the state record before `work`
+    /// begins.
     ///
     /// Fails with `StackLocked` if another run holds the lock, with `EarlierInvocationAlive`, and with the errors of `work`.
     pub async fn with_own_lock<T>(
@@ -225,9 +232,9 @@ impl Session {
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
         let taken = take_lock(invocation, key, &lock_owner(run)?).await?;
-        let id = new_stack_id(&invocation.settings.account, key, settings::random()?);
+        let id_if_new = new_stack_id(&invocation.settings.account, key, settings::random()?);
         // Taking over only enters the stack, with no work of its own. `work` follows below, as the last step.
-        let entered = Self::take_over(invocation, run, key, &taken, &id, async |_, _| Ok(())).await;
+        let entered = Self::take_over(invocation, run, key, &taken, &id_if_new, async |_, _| Ok(())).await;
         if let Err(error) = entered {
             unlock_stack(invocation, key, &run.execution, &taken.nonce).await?;
             return Err(error);
@@ -238,7 +245,8 @@ impl Session {
             if !session.found.changes.is_empty() {
                 session.record().await?.save().await?;
             }
-            // An error of `work` is no reason to keep the lock.
+            // `work_and_close` keeps the lock after an error. The result is wrapped in `Ok`, so that the stack is
+            // unlocked even if `work` fails.
             Ok(work(session).await)
         })
         .await?
@@ -270,19 +278,21 @@ impl Session {
         let lease = new_lease(invocation, run, stack.key(), lock_nonce, stack_id)?;
         let entered_stack = entering::enter(invocation, &lease, stack.journal).await?;
         let has_renewed_lock = entered_stack.entered.has_renewed_lock;
-        // `stack.revision` comes from the record that the stack had when it was locked, so it proves that there was
-        // one. It is dropped once the stack is planned, and `had_record` is false in the later steps of a deploy.
-        let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
-        let session = Self { had_record, ..Self::new(invocation, run, lease, entered_stack) };
+        // A destroy always expects a record. In a deploy, `stack.revision` comes from the record that the stack
+        // had when it was locked, and so proves that there was a record. The payload drops `revision` once the stack is
+        // planned, so the later steps of a deploy do not know.
+        let expects_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
+        let session = Self { expects_record, ..Self::new(invocation, run, lease, entered_stack) };
         if has_renewed_lock {
             session.renew_locks_of_other_stacks().await;
         }
         Ok(session)
     }
 
-    /// Renews the locks of the run's other stacks, because nobody else does so while they wait for this one
-    /// (requirement L15). If a lock cannot be renewed now, a later step renews it, or the step that needs it finds
-    /// that it is lost.
+    /// Renews the locks of the run's other stacks (requirement L15). For example, `Api` waits while `Database` is
+    /// deployed. No invocation works on `Api` in that time, so its lock would expire.
+    ///
+    /// Errors are ignored. A later step renews the lock, or the step that needs the lock finds that it is lost.
     async fn renew_locks_of_other_stacks(&self) {
         let config = self.invocation.runs.documents(&self.run).read::<RunConfig>().await;
         let stacks = config.map(|config| config.stacks()).unwrap_or_default();
@@ -293,9 +303,9 @@ impl Session {
         concurrently(CONCURRENT_STACKS, renewals).await;
     }
 
-    /// Does the first work of a run that has just taken the lock. `work` also gets the records as they are at
-    /// the beginning. See [`TakeOver`](cdkd_core::protocol::fence::TakeOver). `stack_id` is for a stack that has no id yet.
-    /// Returns the same as [`Session::work_on`].
+    /// Does the first work on a stack whose lock the run has just taken. See
+    /// [`TakeOver`](cdkd_core::protocol::fence::TakeOver). `work` also gets the result of `record`. `stack_id` is the
+    /// `AWS::StackId` for a stack that has none yet. Returns the same as [`Session::work_on`].
     ///
     /// Fails with the errors of `work`. If this invocation has created the journal, it is then removed again.
     pub async fn take_over<T>(
@@ -330,20 +340,20 @@ impl Session {
             nonce: lease.nonce.clone(),
             stack_id: found.stack_id.clone().unwrap_or_else(|| lease.stack_id.clone()),
             journal: Rc::new(Writer::new(invocation, lease.clone(), journal_with_own_fence, next, fence_end)),
-            records: RefCell::new(records),
+            records_read_on_entry: RefCell::new(records),
             found,
             lease,
-            had_record: false,
+            expects_record: false,
         }
     }
 
-    /// Reads the records of the stack and its nested stacks, and applies the changes of the journal to them. These are
-    /// the changes that this invocation has found, without those that it has made since.
+    /// Returns the records of the stack and its nested stacks, with the changes in `found` applied to them. Changes
+    /// that this invocation has appended to the journal since are not applied.
     ///
-    /// Fails if somebody has replaced a record during the run, or has deleted one that is known to have existed. Saving
-    /// it would record only the resources of this run, as if they were the whole stack.
+    /// Fails if somebody has overwritten a record during the run, or has deleted a record that should exist. Otherwise
+    /// the next save after such a delete would store only the resources of this run, as if they were the whole stack.
     pub async fn record(&self) -> Result<StackRecordStore> {
-        self.checked_record(self.had_record).await
+        self.checked_record(self.expects_record).await
     }
 
     /// Does the same as [`Session::record`], but always checks whether a missing record is lost. This is for a step
@@ -353,10 +363,10 @@ impl Session {
         self.checked_record(may_have_had_record).await
     }
 
-    /// Returns the records. Fails if one is *lost*: somebody has deleted or overwritten the version that cdkd wrote last. That is checked
-    /// only if a record looks overwritten, or if the root's is missing although it may have existed.
+    /// Returns the records, and fails if one is *lost*: somebody has deleted or overwritten the version that cdkd wrote
+    /// last. That check reads old S3 versions, so it is made only if the records look suspicious.
     async fn checked_record(&self, may_have_had_record: bool) -> Result<StackRecordStore> {
-        let mut records = match self.records.take() {
+        let mut records = match self.records_read_on_entry.take() {
             Some(records) => records,
             None => StackRecordStore::open(&self.invocation, &self.key, &self.found.changes).await?,
         };
@@ -365,7 +375,8 @@ impl Session {
             Box::pin(self.invocation.state.lost_records().refuse_if_lost(&self.key)).await?;
         }
 
-        // If the stack has resources but no stored record, its first record has to be marked as cdkd's.
+        // A first deploy may have died before it saved a record, so that its resources are only in the journal. The new
+        // record is marked as cdkd's, or else it would count as deployed by another tool.
         note_first_deploy(&mut records, &self.stack_id);
         Ok(records)
     }
@@ -399,15 +410,19 @@ impl Session {
         leave_result
     }
 
-    /// Stores that a failed invocation has ended. None of its calls is under way, and without this entry the next
-    /// invocation would wait until the fence ends. If another invocation has taken over the journal, this write fails,
-    /// and is not needed.
+    /// Writes the end of a failed invocation, so that the next invocation need not wait until the fence ends. There is
+    /// no checkpoint, because the journal may have changes that the record lacks.
+    ///
+    /// An error is ignored. For example, the write fails if another invocation has taken over the journal, and then
+    /// nobody waits for this entry.
     async fn leave_after_failure(&self) {
         let _stored = self.journal.append(vec![self.end_entry()]).await;
     }
 
-    /// Ends the run's work on the stack, after everything is on record. Removes the journal, except for calls
-    /// without an outcome, and then the lock. See [`Close`].
+    /// Removes the journal and then the lock, after all changes are saved in the state record. See [`Close`].
+    ///
+    /// The journal may have an open call, such as a create whose response never arrived. That call stays in the
+    /// journal, so that the next run can find out what became of it.
     async fn close(&self) -> Result<()> {
         self.journal.renew_if_due().await?;
         let remainder = if self.journal.has_open_calls() {
@@ -426,8 +441,8 @@ impl Session {
     /// Ends the work of an invocation that has changed nothing. If it has created the journal, the journal is
     /// removed.
     async fn leave_unchanged(&self) -> Result<()> {
-        // The journal had objects before this invocation, so it has to stay.
-        if self.found.next > 0 {
+        let did_journal_exist = self.found.next > 0;
+        if did_journal_exist {
             return self.journal.append(vec![self.end_entry()]).await;
         }
         self.journal.renew_if_due().await?;
@@ -446,13 +461,16 @@ async fn while_renewing_leases<T>(
     work: Pin<Box<impl Future<Output = T>>>,
 ) -> Result<T> {
     let renewals: FuturesUnordered<_> = sessions.iter().map(|session| session.journal.keep_lease()).collect();
-    // The renewals are dropped when the work ends. A renewal that is dropped on its way may still arrive, and the next
-    // write would then find its number taken. So `block_writes` first waits for any write in progress.
+    // The renewals are dropped when the work ends. If a renewal were dropped while its request is under way, S3 might
+    // still store it, and the next write would find its journal number taken. So `block_writes` waits until no write is
+    // under way. Its guards are not needed, and are dropped at once.
     let work = pin!(async {
         let work_result = work.await;
         concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.block_writes())).await;
         work_result
     });
+    // A renewal finishes only with an error, when its lease is lost.
+    //
     // `select` polls the renewals first. After a pause of the whole process, they notice that the lease has ended
     // before the work can send another request.
     match future::select(renewals.into_future(), work).await {
