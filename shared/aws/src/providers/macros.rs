@@ -28,9 +28,11 @@ use crate::clients::failure::Failure;
 
 /// The prefix of the names of the empty stacks. The functions' IAM permissions cover no other stacks.
 const STACK_PREFIX: &str = "cdkd-macros-";
-/// The folder of the runs bucket that has an object `{region}/{name}` for each empty stack that may exist. The object contains the ARN
-/// of the execution, so that [`sweep`] can delete the stack after that has ended.
+/// The folder of the runs bucket with a *marker* `{region}/{name}` for each empty stack that may exist. The marker
+/// contains the ARN of the run's execution. If the run fails to delete the stack, [`sweep`] deletes it after the run.
 const MARKERS_FOLDER: &str = "macros/";
+/// The name of the change set in which CloudFormation runs the macros.
+const CHANGE_SET_NAME: &str = "expand";
 /// The time that is kept free at the end of an invocation.
 const TIME_MARGIN: Duration = Duration::from_secs(3);
 
@@ -49,20 +51,21 @@ pub async fn expand(
     expansion: &Expansion,
 ) -> Result<Vec<u8>> {
     let runner = MacroRunner { invocation, run, key, form: Form::Deployable, margin: TIME_MARGIN };
-    let first_expansion = runner.expand_once(planning_run, expansion);
-    // The counterpart is the same expansion with other placeholders. There is none if the template has no placeholders,
-    // or only macros of AWS, which compute nothing from them.
+    let first_expansion = runner.expand_cached(planning_run, expansion);
+    // The counterpart is the same template with other placeholders. No counterpart is needed if the template has no
+    // placeholders, or if it uses only macros of AWS, which just copy placeholders.
     let Some(counterpart) = expansion.with_other_placeholders() else { return first_expansion.await };
 
-    // A second expansion with other placeholders shows whether a macro computes something from them. Both run to their end even if
-    // one fails, because each has an empty stack to delete.
+    // If a macro computes something from a placeholder, such as a hash, the two results differ. Both expansions run to
+    // their end even if one fails, because each has an empty stack to delete.
     let (result, counterpart_result) =
-        futures::join!(first_expansion, runner.expand_once(planning_run, &counterpart));
+        futures::join!(first_expansion, runner.expand_cached(planning_run, &counterpart));
     let result = result?;
     let counterpart_result = counterpart_result?;
     if expansion.differ(&result, &counterpart_result) {
-        // Repeat the first expansion, to tell a macro with random results from one that uses the placeholders.
-        let repeated = runner.expand_once(&format!("{planning_run} again"), expansion).await?;
+        // The results also differ if a macro writes something new each time, such as a timestamp. Repeating the first
+        // expansion shows those places, which are ignored. The other cache label makes the macros run again.
+        let repeated = runner.expand_cached(&format!("{planning_run} again"), expansion).await?;
         expansion.check_independence(&result, &repeated, &counterpart_result)?;
     }
     Ok(result)
@@ -84,8 +87,8 @@ pub async fn confirm(
 
     let runner = MacroRunner { invocation, run, key, form: Form::Processed, margin };
     let (from_placeholders, from_values) = futures::join!(
-        runner.expand_once(&run.execution, confirmation.with_placeholders),
-        runner.expand_once(&run.execution, &confirmation.with_values),
+        runner.expand_cached(&run.execution, confirmation.with_placeholders),
+        runner.expand_cached(&run.execution, &confirmation.with_values),
     );
     let from_placeholders = from_placeholders?;
     let from_values = from_values?;
@@ -93,18 +96,19 @@ pub async fn confirm(
         return Ok(());
     }
 
-    // As in `expand`, a repetition shows which places a macro changes on every run. They are ignored.
+    // As in `expand`, a repetition shows where a macro writes something new each time. Those places are ignored.
     let repeated =
-        runner.expand_once(&format!("{} again", run.execution), confirmation.with_placeholders).await?;
+        runner.expand_cached(&format!("{} again", run.execution), confirmation.with_placeholders).await?;
     confirmation.check(&from_placeholders, &repeated, &from_values)
 }
 
 /// The form in which the result of macros is needed.
 #[derive(Clone, Copy)]
 enum Form {
-    /// The placeholders are replaced by the references for which they stood.
+    /// The form for `expand`: the placeholders are replaced by the references for which they stood.
     Deployable,
-    /// The template is as CloudFormation has returned it, except that the name and id of the empty stack are normalized.
+    /// The form for `confirm`, which only compares results: the template is as CloudFormation has returned it. Each
+    /// expansion has its own empty stack, so the name and the id of that stack are replaced by a fixed text.
     Processed,
 }
 
@@ -114,20 +118,22 @@ struct MacroRunner<'a> {
     run: &'a Run,
     key: &'a RecordKey,
     form: Form,
+    /// The time that is kept free at the end of the invocation.
     margin: Duration,
 }
 
 impl MacroRunner<'_> {
-    /// Expands a template through an empty stack, and caches the result. A macro of the user may give another result
-    /// each time, so its result is cached under `label`, and another label runs it again. If all macros are those of
-    /// AWS, the label is ignored.
-    async fn expand_once(&self, label: &str, expansion: &Expansion) -> Result<Vec<u8>> {
+    /// Returns the cached result of an expansion, or else runs the macros and caches their result.
+    ///
+    /// A macro of the user may give another result each time. With such a macro, `cache_label` is part of the cache
+    /// key, so another label runs the macros again. If the template uses only macros of AWS, the label is ignored.
+    async fn expand_cached(&self, cache_label: &str, expansion: &Expansion) -> Result<Vec<u8>> {
         let file = match self.form {
             Form::Deployable => "expanded.json",
             Form::Processed => "processed.json",
         };
         let cache_key =
-            format!("runs/~{}/{}/{}/{file}", expansion.digest(label), self.key.stack, self.key.region);
+            format!("runs/~{}/{}/{}/{file}", expansion.digest(cache_label), self.key.stack, self.key.region);
         let expand_anew = Box::pin(self.expand_in_empty_stack(expansion, &cache_key));
         templates::cached_or_fetch(self.invocation, &cache_key, expand_anew).await
     }
@@ -135,8 +141,9 @@ impl MacroRunner<'_> {
     /// Lets CloudFormation expand a template in an empty stack, and deletes that stack again.
     async fn expand_in_empty_stack(&self, expansion: &Expansion, cache_key: &str) -> Result<Vec<u8>> {
         let Self { invocation, run, key, form, margin } = *self;
+        // The name is the same in each invocation of the run, so that a retry finds the stack and its change set.
         let name_digest = Digest::compute(format!("{} {cache_key}", run.execution).as_bytes()).to_string();
-        // The capital letter shows whether a macro has changed the case of the name.
+        // A macro may convert `AWS::StackName` to lower case. The capital `X` makes that visible in the result.
         let stack = EmptyStack {
             invocation,
             region: key.region.clone(),
@@ -240,8 +247,10 @@ impl EmptyStack<'_> {
         let settings = StackSettings { parameters: parameters.collect(), ..StackSettings::default() };
         let template = self.invocation.runs.template_source(template_key, &expansion.template).await?;
 
-        let created =
-            self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &settings).await;
+        let created = self
+            .driver()
+            .create_change_set(CHANGE_SET_NAME, ChangeSetKind::Expansion, template, &settings)
+            .await;
         // An earlier invocation may have created the change set already.
         if let Err(failure) = created
             && !failure.code.starts_with("AlreadyExists")
@@ -250,22 +259,22 @@ impl EmptyStack<'_> {
         }
 
         let has_time = || !self.invocation.time_left(margin).is_zero();
-        let change_set =
-            match self.driver().wait_for_change_set("expand", has_time).await.map_err(into_macro_error)? {
-                ChangeSetState::Created(description) => description,
-                ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
-                    return Err(invalid_template_error(expansion, &reason));
-                }
-                ChangeSetState::Pending => {
-                    let message =
-                        format!("CloudFormation is still running the macros of stack `{}`", expansion.stack);
-                    return Err(Error::new(Code::ServiceUnavailable, message).hint(
-                        "cdkd retries automatically; if the command has ended with this error, run it again",
-                    ));
-                }
-            };
+        let state = self.driver().wait_for_change_set(CHANGE_SET_NAME, has_time).await;
+        let change_set = match state.map_err(into_macro_error)? {
+            ChangeSetState::Created(description) => description,
+            ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
+                return Err(invalid_template_error(expansion, &reason));
+            }
+            ChangeSetState::Pending => {
+                let message =
+                    format!("CloudFormation is still running the macros of stack `{}`", expansion.stack);
+                return Err(Error::new(Code::ServiceUnavailable, message).hint(
+                    "cdkd retries automatically; if the command has ended with this error, run it again",
+                ));
+            }
+        };
 
-        let input = json!({ "ChangeSetName": "expand", "TemplateStage": "Processed" });
+        let input = json!({ "ChangeSetName": CHANGE_SET_NAME, "TemplateStage": "Processed" });
         let response = self.ask("GetTemplate", input).await.map_err(into_macro_error)?;
         match (response["TemplateBody"].as_str(), change_set["StackId"].as_str()) {
             (Some(text), Some(id)) => {
@@ -275,6 +284,7 @@ impl EmptyStack<'_> {
         }
     }
 
+    /// Begins to delete the stack, and removes its marker.
     async fn delete(&self) -> Result<()> {
         let response = self.driver().delete().await;
         response.map_err(|failure| failure.into_error(&format!("delete the empty stack `{}`", self.name)))?;

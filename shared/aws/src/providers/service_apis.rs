@@ -46,8 +46,8 @@ const WAIT_FOR_NEW_RESOURCE: Duration = Duration::from_secs(1);
 pub struct ServiceApis {
     /// The configuration with the credentials of the role.
     pub(super) config: SdkConfig,
-    /// The role of a stack, if cdkd may not assume it, as when it trusts only CloudFormation. `config` then has the
-    /// credentials of the APIs from which `for_stack` has made these, and they may only be used to read.
+    /// The role of the stack, if cdkd may not assume it, for example because the role trusts only CloudFormation.
+    /// `config` then has the default credentials, usually those of `cdkd-exec`, which may be used only to read.
     unassumable_role: Option<RoleArn>,
     /// Lets concurrent calls share one API Gateway read.
     listings: SharedReads,
@@ -90,7 +90,8 @@ impl ServiceApis {
         }
     }
 
-    /// Refuses a change if cdkd cannot assume the stack's role. With another role, it might do more than the stack is allowed to.
+    /// Refuses a change if cdkd cannot assume the stack's role. cdkd does not fall back to `cdkd-exec`, because that
+    /// role may allow more than the role of the stack does.
     pub fn check_may_change(&self, type_name: &ResourceType) -> ProviderResult<()> {
         let Some(role) = &self.unassumable_role else { return Ok(()) };
         let message = format!(
@@ -122,7 +123,8 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
-        let task = task_for_read(account, region, type_name, identifier, &Value::Null);
+        let no_desired_properties = &Value::Null;
+        let task = task_for_read(account, region, type_name, identifier, no_desired_properties);
         let progress = self.send_requests(&task, next_of_read).await?;
         Ok(progress.model.filter(|model| !model.is_null()))
     }
@@ -142,7 +144,8 @@ impl ServiceApis {
         Ok(progress.identifier.filter(|identifier| !identifier.is_empty()))
     }
 
-    /// Sends the requests that `choose_next` returns, one after another, based on the responses so far.
+    /// Sends the requests of a task one after another. `choose_next` gets the responses so far, and returns the next
+    /// request or the result of the task. It can also ask for a pause before a request (`waits_first`).
     async fn send_requests(
         &self,
         task: &Task<'_>,
@@ -158,8 +161,10 @@ impl ServiceApis {
         call_service(task, choose_next, send_one, settings::now).await
     }
 
-    /// Sends one request of a task. The inner error is a refusal by the service, to which the task can react. The outer error is an
-    /// unknown outcome, which ends the task.
+    /// Sends one request of a task.
+    ///
+    /// The inner error is a refusal by the service, such as `ResourceNotFoundException`, and the task decides how to go
+    /// on. The outer error means that the outcome is unknown, as after a lost connection. It ends the task.
     async fn send_for_task(
         &self,
         task: &Task<'_>,
@@ -260,7 +265,7 @@ impl ServiceApis {
         if !is_read {
             return response.await;
         }
-        // Every new route of an API needs the same listing, and API Gateway allows only five of them in two seconds.
+        // Every new route of an API needs the same listing, and API Gateway allows only five listings in two seconds.
         let key = format!("{region} {} {}", request.action, request.input);
         self.listings.read(key, response).await
     }
@@ -317,8 +322,8 @@ impl ProvideCredentials for AssumedRole {
     }
 }
 
-/// Returns the configuration for a request. Only idempotent requests are retried. If another request gets no response, the caller
-/// finds out whether it took effect.
+/// Returns the configuration for a request. Only an idempotent request is retried. Any other request is sent once,
+/// because a second try could create a second resource. If it gets no response, the caller finds out what has happened.
 fn config_for(request: &ServiceRequest, config: &SdkConfig, region: &Region) -> SdkConfig {
     if request.is_idempotent() { clients::retrying(config, region) } else { clients::once(config, region) }
 }
@@ -393,12 +398,14 @@ fn ec2_wire_name<'k>(parent: &str, key: &'k str) -> &'k str {
     key
 }
 
-/// Adds parameters to a form. The names of nested parameters are joined by dots. The items of a list are named `member.N`, or only `N`
-/// for EC2.
+/// Adds `value` to the form of an AWS Query request. `name` is the full name of the value, and is empty for the whole
+/// input.
+///
+/// For example, `{"Tags": [{"Key": "a"}]}` becomes `Tags.member.1.Key=a`. For EC2, it becomes `Tag.1.Key=a`.
 fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, service: Service, name: &str, value: &Value) {
     let child_name = |key: &str| if name.is_empty() { key.to_owned() } else { format!("{name}.{key}") };
     match value {
-        // A map with arbitrary keys is sent as a list of entries.
+        // The `Attributes` of SNS are a map with arbitrary keys, which is sent as `Attributes.entry.1.key=…`.
         Value::Object(fields) if service == Service::Sns && name == "Attributes" => {
             for (position, (key, value)) in fields.iter().enumerate() {
                 form.append_pair(&child_name(&format!("entry.{}.key", position + 1)), key);
@@ -461,6 +468,7 @@ fn route_of_lambda(action: &str, input: &mut Map<String, Value>) -> Result<(&'st
     let (method, path_suffix) = match action {
         "AddPermission" => ("POST", "/policy".to_owned()),
         "CreateFunction" => ("POST", String::new()),
+        // Only a version can be deleted here. Without a `Qualifier`, Lambda would delete the whole function.
         "DeleteFunction" if !version.is_empty() => ("DELETE", format!("?Qualifier={version}")),
         "GetFunction" => ("GET", String::new()),
         "ListVersionsByFunction" if marker.is_empty() => ("GET", "/versions".to_owned()),
@@ -475,10 +483,16 @@ fn route_of_lambda(action: &str, input: &mut Map<String, Value>) -> Result<(&'st
     Ok((method, format!("/2015-03-31/functions{function_path}{path_suffix}")))
 }
 
-/// Returns the few fields of a response of Lambda that cdkd needs. The response also has the environment variables, which may be secrets.
+/// Returns the few fields of a response of Lambda that cdkd needs. The rest is dropped, because the response also has
+/// the environment variables, which may be secrets.
 ///
-/// The result has the same fields for every action. Two are cdkd's own, and serve to diagnose a failed custom resource: `Secrets` has
-/// the ARNs of secrets and SSM parameters in the environment, and `OnEventFunction` is the handler behind CDK's provider framework.
+/// The result has the same fields for every action, and a field that the response lacks is null or empty. Of the tags,
+/// only `cdkd:token` is kept, by which a create finds its own function again.
+///
+/// Two fields are not Lambda's, and help to diagnose a failed custom resource:
+///
+/// - `Secrets` has the ARNs of the secrets and SSM parameters that the environment variables name.
+/// - `OnEventFunction` is the user's handler, if the function belongs to CDK's provider framework.
 fn safe_lambda_fields(response: &Value) -> Value {
     let configuration = &response["Configuration"];
     let versions = response["Versions"].as_array().into_iter().flatten();
@@ -544,7 +558,7 @@ async fn send_to_s3(config: &SdkConfig, region: &Region, request: &ServiceReques
         headers: if body.is_empty() { Vec::new() } else { vec![("x-amz-checksum-sha256", checksum)] },
         body,
     };
-    let response = http::send(&config, Some("s3"), http_request, refusal_of_s3).await?;
+    let response = http::send(&config, Some("s3"), http_request, parse_s3_error).await?;
     if response.body.is_empty() && !http::needs_result(request.action) {
         Ok(Value::Null)
     } else {
@@ -553,7 +567,7 @@ async fn send_to_s3(config: &SdkConfig, region: &Region, request: &ServiceReques
 }
 
 /// Reads the code and the message from an error of S3.
-fn refusal_of_s3(body: &[u8]) -> ErrorMetadata {
+fn parse_s3_error(body: &[u8]) -> ErrorMetadata {
     let error = xml::read(body).unwrap_or_default();
     let text = |name: &str| error[name].as_str().unwrap_or_default();
     ErrorMetadata::builder().code(text("Code")).message(text("Message")).build()

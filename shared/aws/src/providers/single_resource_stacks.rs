@@ -60,7 +60,8 @@ pub struct SingleResourceStacks<'a> {
 impl SingleResourceStacks<'_> {
     /// Begins an operation. `desired` are the properties that the resource should have.
     ///
-    /// For a wait condition, `handle` is its wait condition handle. The condition is then added to the stack of that handle.
+    /// For an `AWS::CloudFormation::WaitCondition`, `handle` is its `WaitConditionHandle`. The condition gets no stack
+    /// of its own, but is added to the stack of the handle.
     pub async fn send(
         &self,
         intent: &Intent,
@@ -102,11 +103,12 @@ impl SingleResourceStacks<'_> {
                     return self.follow(&request_token_for(name)).await;
                 }
 
-                // The stack is not from an earlier try of this call. It has a resource that was retained. The code
-                // becomes the one with which Cloud Control reports an existing resource.
+                // The stack is older than this call, and has a resource that was retained. The caller knows the error
+                // codes of Cloud Control, so the failure gets Cloud Control's code for an existing resource.
                 "AlreadyExists".clone_into(&mut failure.code);
                 Err(refused(&failure, &format!("create a resource of type {type_name}")))
             }
+            // "No updates are to be performed" means that the resource has the desired properties already.
             Err(failure) if failure.stack_message() == StackMessage::NoUpdates => Ok(Progress {
                 request_token: request_token_for(name),
                 status: Status::Success,
@@ -169,7 +171,8 @@ impl SingleResourceStacks<'_> {
             };
             let Err(failure) = &response else { return Ok(response) };
 
-            // If CloudFormation refuses an output because the type lacks that attribute, the request is repeated without it.
+            // The template has outputs for the attributes of the resource. CloudFormation may answer that the type
+            // "does not support attribute type …". The request is then repeated without that output.
             match single_resource_stack::without_refused_output(template, &failure.message) {
                 Some(without_output) => template = without_output,
                 None => return Ok(response),
@@ -204,7 +207,8 @@ impl SingleResourceStacks<'_> {
         let status = outcome(operation, stack_status, || reason);
 
         // The progress gets an identifier only if the call has left a resource. After a failed create, CloudFormation
-        // deletes the stack, so there is one only if that delete has failed too. A failed update leaves nothing new.
+        // deletes the stack, so a resource is left only if that delete has failed too. A failed update leaves no new
+        // resource.
         let is_failed_update = has_failed && operation == Operation::Update;
         let has_resource = stack_status != "DELETE_COMPLETE" && !is_failed_update;
         let has_ended = status != Status::InProgress;
@@ -220,8 +224,8 @@ impl SingleResourceStacks<'_> {
         })
     }
 
-    /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would delete the old resource at once, and
-    /// a rollback could not bring it back.
+    /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would replace the resource
+    /// by itself and delete the old resource at once. If the deploy failed later, a rollback could not bring it back.
     ///
     /// The plan has already checked the types whose schemas are built into cdkd (`schema::is_listed`). So this checks only the others,
     /// with their schemas from the CloudFormation registry. `state` is the current state of the resource.
@@ -238,6 +242,7 @@ impl SingleResourceStacks<'_> {
 
         let registry = &self.invocation.cloudformation;
         let schema = registry.registered_type(&self.key.region, type_name).await?.unwrap_or_default();
+        // The change is judged by the rules for Cloud Control, which go by the schema.
         let change = PropertyChange {
             provider: ProviderKind::CloudControl,
             schema: &schema,
@@ -251,7 +256,8 @@ impl SingleResourceStacks<'_> {
         if schema.delete_then_create {
             return Ok(());
         }
-        // The update is refused either way. `check_identity` gives another error if a fixed name would also block the replacement.
+        // The update is refused in both cases. If the resource keeps a fixed name, its replacement could not be created
+        // while it exists, and the error of `check_identity` says so.
         let (code, message) = match check_identity(&schema, state, desired, &because) {
             Ok(()) => {
                 ("NotUpdatable", format!("changing {} requires replacing the resource", because.join(", ")))
@@ -293,7 +299,7 @@ impl SingleResourceStacks<'_> {
 
         // The status 500 makes the error retryable, so the next invocation goes on from here.
         let message = "CloudFormation is still working on the import. The next attempt continues from there";
-        Err(refused(&Failure::new(500, "CannotImport", message), &import_description(type_name)))
+        Err(refused(&Failure::new(500, "CannotImport", message), &import_action_text(type_name)))
     }
 
     /// Returns the name of the stack into which a resource is imported. It depends only on the resource, so that a retry finds the same
@@ -341,12 +347,12 @@ impl SingleResourceStacks<'_> {
             .driver_with_role(name)
             .create_change_set("import", kind, template, &StackSettings::default())
             .await;
-        created.map(drop).map_err(|failure| refused(&failure, &import_description(type_name)))
+        created.map(drop).map_err(|failure| refused(&failure, &import_action_text(type_name)))
     }
 
     /// Waits for the change set of an import, and executes it if it is ready. If it has failed, the empty stack is deleted.
     async fn execute_import_change_set(&self, name: &str, type_name: &ResourceType) -> ProviderResult<()> {
-        let doing = import_description(type_name);
+        let doing = import_action_text(type_name);
         let change_set_state = self.driver(name).wait_for_change_set("import", || self.has_time()).await;
         match change_set_state.map_err(|failure| refused(&failure, &doing))? {
             ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => {
@@ -389,8 +395,10 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Deletes a stack but retains its resource. If the stack stayed, whoever deleted it later would delete the resource too. Returns
-    /// `false` if the time has run out, and the next invocation has to continue.
+    /// Deletes a stack but retains its resource, as for `RemovalPolicy.RETAIN`. The stack must not be left behind,
+    /// because whoever deleted it later would delete the resource too.
+    ///
+    /// Returns `false` if the time has run out, and the next invocation has to continue.
     pub async fn delete_stack_retaining_resource(&self, stack: &str) -> ProviderResult<bool> {
         let doing =
             format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
@@ -416,9 +424,9 @@ impl SingleResourceStacks<'_> {
                 return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
 
-            // The stack is first updated to retain its resource, and is deleted in the next round.
             let has_delete_failed = status == "DELETE_FAILED";
             let sent = if is_retained(&template) && !has_delete_failed {
+                // The template retains the resource, so the stack can be deleted.
                 self.driver(stack).delete().await
             } else if has_sent_retaining_update {
                 // The stack still cannot be deleted, so the update has failed.
@@ -426,6 +434,7 @@ impl SingleResourceStacks<'_> {
             } else if has_delete_failed {
                 Err(Failure::new(400, status, self.failure_reason(stack, Operation::Delete).await))
             } else {
+                // This update sets `DeletionPolicy: Retain`, and the next round deletes the stack.
                 has_sent_retaining_update = true;
                 self.driver_with_role(stack)
                     .update_template(self.template_source(stack, &retained(&template)).await?)
@@ -532,8 +541,8 @@ impl SingleResourceStacks<'_> {
         self.attributes(type_name, &description).await.map(Some)
     }
 
-    /// Returns the attributes of a resource, which its stack shows as outputs. If the resource is itself a stack, the
-    /// outputs of that stack are added as `Outputs.{name}`.
+    /// Returns the attributes of a resource, which its stack shows as outputs. An `AWS::Serverless::Application`
+    /// becomes a nested stack, and the outputs of that nested stack are added as `Outputs.{name}`.
     async fn attributes(&self, type_name: &ResourceType, stack_description: &Value) -> ProviderResult<Value> {
         let schema = schema::lookup(type_name).unwrap_or_default();
         let mut attributes =
@@ -575,7 +584,8 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Adds the findings of CloudFormation's template validation to a reason that only refers to them.
+    /// Adds the findings of CloudFormation's template validation to `reason`. When that validation fails,
+    /// CloudFormation's own reason only refers to `DescribeEvents`.
     pub(super) async fn explain(&self, stack: &str, change_set: Option<&str>, reason: String) -> String {
         let operation = FailedOperation { region: &self.key.region, stack, change_set };
         self.invocation.aws.own_service_apis().explain(operation, reason).await
@@ -610,16 +620,17 @@ fn format_request_token(operation: Operation, type_name: &str, stack: &str) -> S
 }
 
 /// Returns the words that complete the message "could not …" of a failed import.
-fn import_description(type_name: &ResourceType) -> String {
+fn import_action_text(type_name: &ResourceType) -> String {
     format!("import a resource of type {type_name} into CloudFormation, through which cdkd changes it")
 }
 
 /// Fails an import with an error that is not retried.
 fn cannot_import<T>(type_name: &ResourceType, message: String) -> ProviderResult<T> {
-    Err(refused(&Failure::new(400, "CannotImport", message), &import_description(type_name)))
+    Err(refused(&Failure::new(400, "CannotImport", message), &import_action_text(type_name)))
 }
 
-/// Whether an event is about a nested stack that has been created. The events about a stack itself have the same resource type.
+/// Whether an event is about a nested stack that has been created. The events about the parent stack itself also have
+/// the type `AWS::CloudFormation::Stack`, and do not count.
 fn is_about_nested_stack(event: &StackEvent) -> bool {
     event.resource_type == NESTED && !event.physical_resource_id.is_empty() && !event.is_about_stack()
 }

@@ -34,9 +34,11 @@ impl StackUpdate<'_> {
         }
     }
 
-    /// Makes the next request. Returns the stage after it, or `None` if the call has ended. The caller stores that
-    /// stage in the journal and calls this again. The stage is often unchanged, because the status of the stack shows
-    /// most of the progress.
+    /// Takes the next step. Returns the stage after it, or `None` if the call has ended. The caller stores that stage
+    /// in the journal and calls this again.
+    ///
+    /// Most steps do not change the stage. For example, an update is in `Stage::Changing` from the import until
+    /// `UPDATE_COMPLETE`, and only the status of the stack shows how far it is.
     pub async fn advance(&self, stage: &Stage) -> ProviderResult<Option<Stage>> {
         let stack_name = &self.stack.name;
         let description = self.stacks.describe(stack_name).await?;
@@ -44,15 +46,18 @@ impl StackUpdate<'_> {
 
         let request_result = match stage.next(status) {
             Action::End => return Ok(None),
-            // The `Note…` actions change nothing in AWS. They only advance the stage, which the caller stores in the journal.
+            // The `Note…` actions change nothing in AWS, and only advance the stage.
+            // For a delete, the import is complete, and deleting the stack will now delete the resource.
             Action::NoteImport => return Ok(Some(Stage::Deleting)),
             Action::NoteSuccess => return Ok(Some(Stage::Changed)),
             Action::NoteFailure => {
+                // In any stage but `Deleting`, the import or the update has failed.
                 let operation = if *stage == Stage::Deleting { Operation::Delete } else { Operation::Update };
                 let reason = self.stacks.failure_reason(stack_name, operation).await;
                 return Ok(Some(Stage::failed(status, reason)));
             }
-            // If this fails, the call stays unfinished in the journal, so that the next run deletes the stack.
+            // A refusal of this request is an error, and does not lead to `Stage::Failed`. So the call stays open in
+            // the journal, and the next run deletes the stack.
             Action::DeleteStack => {
                 self.delete(status).await?;
                 return Ok(Some(stage.clone()));
@@ -81,7 +86,8 @@ impl StackUpdate<'_> {
         if StackMessage::parse(&error.message) == StackMessage::NoUpdates {
             return Ok(Stage::Changed);
         }
-        // If the status has changed, an earlier try of the same request has probably arrived.
+        // If the status has changed, an earlier try of the same request has probably arrived. For example, the stack is
+        // `UPDATE_IN_PROGRESS` now, and CloudFormation has refused a second update. The call then goes on.
         let description_now = self.stacks.describe(&self.stack.name).await?;
         if description_now["StackStatus"] != description_before["StackStatus"] {
             return Ok(stage.clone());
@@ -102,6 +108,8 @@ impl StackUpdate<'_> {
         self.with_context(created, "create").map(drop)
     }
 
+    /// Executes the change set of the import if it is ready, and otherwise does nothing. Fails if the change set has
+    /// failed.
     async fn execute_change_set(&self) -> ProviderResult<()> {
         let name = &self.stack.name;
         let driver = self.stacks.driver(name);
@@ -120,6 +128,7 @@ impl StackUpdate<'_> {
         }
     }
 
+    /// Begins the update of the imported resource. The stack policy keeps CloudFormation from replacing the resource.
     async fn update(&self) -> ProviderResult<()> {
         let TemporaryStack { name, new_template, may_roll_back, .. } = &self.stack;
         let template = self.stacks.template_source(name, new_template).await?;

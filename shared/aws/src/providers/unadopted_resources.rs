@@ -1,8 +1,9 @@
 //! Updates and deletes *unadopted* resources: those that had to [remain](cdkd_core::references::unadopted) in their CloudFormation
 //! stack when cdkd adopted the rest. The adoption has reduced that stack to a *proxy stack*, whose template cdkd writes.
 //!
-//! Several resources share that stack, so its status does not show the outcome of one call. Its template does: each update writes a
-//! *mark* (derived from the call's client token) into the template, and CloudFormation restores the earlier template if the update fails.
+//! Several resources share the proxy stack, so its status does not show the outcome of one call: `UPDATE_COMPLETE` may
+//! stem from the update of another resource. So each update writes a *mark*, derived from the call's client token, into
+//! the template. If the update fails, CloudFormation restores the earlier template, and the mark is gone.
 
 use std::time::Duration;
 
@@ -39,14 +40,14 @@ pub struct UnadoptedResource<'a> {
 }
 
 /// The current description and template of the CloudFormation stack that has the resource.
-struct HostStack {
+struct CurrentStack {
     description: Value,
     template: Value,
     /// The unadopted resources in `template`. Callers edit them, and then call `begin_update`.
     unadopted: UnadoptedResources,
 }
 
-impl HostStack {
+impl CurrentStack {
     fn status(&self) -> &str {
         self.description["StackStatus"].as_str().unwrap_or_default()
     }
@@ -76,7 +77,7 @@ impl HostStack {
     }
 }
 
-/// A call that has begun.
+/// An update or a delete that has begun, as its request token describes it.
 #[derive(Clone, Copy)]
 pub struct Call<'a> {
     operation: Operation,
@@ -117,7 +118,8 @@ impl UnadoptedResource<'_> {
         let call = Call { operation: *operation, type_name, address: self.address, mark: mark(client_token) };
         let _turn = self.template_lock.lock().await;
         if *operation == Operation::Delete {
-            self.remove_from_template("Delete").await?;
+            let deletion_policy = "Delete";
+            self.remove_from_template(deletion_policy).await?;
         } else {
             self.update(intent, desired).await?;
         }
@@ -143,6 +145,7 @@ impl UnadoptedResource<'_> {
                      been deleted. Its events show whether the resource itself was deleted",
                 );
             };
+            // An earlier try of this call has made the update already.
             if stack.unadopted.is_written_by(logical_id, call_mark) {
                 return Ok(());
             }
@@ -157,19 +160,23 @@ impl UnadoptedResource<'_> {
         }
     }
 
-    /// Removes the resource from the template. CloudFormation applies the `DeletionPolicy` of the previous template, so a first update
-    /// may have to set `deletion_policy`, and a second one removes the resource. Returns when the last update has begun.
+    /// Removes the resource from the template, and returns when the last update has begun. `deletion_policy` is
+    /// `Delete` or `Retain`.
+    ///
+    /// CloudFormation applies the `DeletionPolicy` of the previous template, in which cdkd normally has `Retain`. So a
+    /// delete takes two updates: the first sets the policy to `Delete`, and the second removes the resource.
     async fn remove_from_template(&self, deletion_policy: &str) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
         let mut last_sent_resources = None;
         while let Some(mut stack) = self.changeable_stack_with_resource().await? {
-            // This makes the next of the two edits: it sets the policy, or removes the resource if that has the policy already.
+            // This sets the policy, or removes the resource if the resource has that policy already.
             stack.unadopted.advance_removal(logical_id, deletion_policy);
 
             // If the edit gives the same resources as in the last round, CloudFormation has rolled that update back.
             if last_sent_resources.as_ref() == Some(&stack.unadopted) {
                 return self.refuse(400, "GeneralServiceException", &self.failure_reason().await);
             }
+            // Neither edit changes a property, so no stack policy has to prevent a replacement.
             let denies_replacement = false;
             self.begin_update(&stack, denies_replacement).await?;
             if !stack.unadopted.has(logical_id) {
@@ -209,7 +216,8 @@ impl UnadoptedResource<'_> {
         self.delete_if_empty().await
     }
 
-    /// Refuses a new wait condition for this wait condition handle, because it would have to be created in the same stack.
+    /// Refuses a new `WaitCondition` for this resource, which is a `WaitConditionHandle`. cdkd creates a condition in
+    /// the stack of its handle, and does not create resources in a proxy stack.
     pub fn refuse_new_wait(&self) -> ProviderResult<Progress> {
         let message = "a wait condition handle that was adopted from CloudFormation cannot get another wait condition; give the \
              handle a new logical id";
@@ -235,8 +243,8 @@ impl UnadoptedResource<'_> {
             );
         }
 
-        // The template was read after the status, so it may be that of an update that is still under way. Therefore
-        // `delete_empty_stack` waits until the stack is idle, and checks again that it is empty.
+        // Another call may have begun an update between the reads of the status and of the template. That update may
+        // still be rolled back. So `delete_empty_stack` waits until the stack is idle, and checks it again.
         if stack.is_empty() {
             self.delete_empty_stack().await?;
         }
@@ -245,7 +253,7 @@ impl UnadoptedResource<'_> {
     }
 
     /// Whether a call has had its effect on a stack that is no longer busy.
-    async fn has_succeeded(&self, call: Call<'_>, stack: &HostStack) -> ProviderResult<bool> {
+    async fn has_succeeded(&self, call: Call<'_>, stack: &CurrentStack) -> ProviderResult<bool> {
         if call.operation == Operation::Delete {
             return Ok(!self.resource_exists(stack).await?);
         }
@@ -264,7 +272,7 @@ impl UnadoptedResource<'_> {
 
     /// Whether the resource still exists. An update of the stack succeeds even if a removed resource could not be
     /// deleted, so the events of the resource are checked too.
-    async fn resource_exists(&self, stack: &HostStack) -> ProviderResult<bool> {
+    async fn resource_exists(&self, stack: &CurrentStack) -> ProviderResult<bool> {
         if stack.has_in_template(self.address.logical_id) {
             return Ok(true);
         }
@@ -272,7 +280,9 @@ impl UnadoptedResource<'_> {
         Ok(events.first().is_some_and(|newest_event| newest_event["ResourceStatus"] == "DELETE_FAILED"))
     }
 
-    async fn attributes(&self, type_name: &ResourceType, stack: &HostStack) -> ProviderResult<Value> {
+    /// Returns the attributes of the resource, which the stack shows as outputs. An `AWS::Serverless::Application`
+    /// becomes a nested stack, and the outputs of that nested stack are added as `Outputs.{name}`.
+    async fn attributes(&self, type_name: &ResourceType, stack: &CurrentStack) -> ProviderResult<Value> {
         let own_outputs = self.address.own_outputs(&outputs(&stack.description));
         let schema = schema::lookup(type_name).unwrap_or_default();
         let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &own_outputs));
@@ -295,7 +305,7 @@ impl UnadoptedResource<'_> {
     }
 
     /// Begins the update that gives the stack the resources in `stack.unadopted`.
-    async fn begin_update(&self, stack: &HostStack, denies_replacement: bool) -> ProviderResult<()> {
+    async fn begin_update(&self, stack: &CurrentStack, denies_replacement: bool) -> ProviderResult<()> {
         let prefix = &self.stacks.invocation.settings.prefix;
         let template = stack.unadopted.add_to(Proxy::from_template(&stack.template).template(prefix));
         let source = self.stacks.template_source(self.address.stack, &template).await?;
@@ -306,21 +316,21 @@ impl UnadoptedResource<'_> {
 
         match self.driver().update(source, &StackSettings::default(), options).await {
             Ok(_) => Ok(()),
-            // The stack was idle when it was read. It is also a proxy stack, and an update of its exports has begun
-            // since then. So the call is repeated.
+            // The stack was idle when it was read, but another update has begun since then. For example, cdkd also
+            // updates the exports of the proxy stack. So the call is repeated.
             Err(failure) if failure.stack_message() == StackMessage::Busy => self.still_busy(),
             Err(failure) => Err(refused(&failure, &self.action_description())),
         }
     }
 
     /// Waits until the stack can be changed. Returns `None` if it does not exist, or no longer has the resource.
-    async fn changeable_stack_with_resource(&self) -> ProviderResult<Option<HostStack>> {
+    async fn changeable_stack_with_resource(&self) -> ProviderResult<Option<CurrentStack>> {
         let stack = self.wait_until_changeable().await?;
         Ok(stack.filter(|stack| stack.unadopted.has(self.address.logical_id)))
     }
 
     /// Like [`Self::wait_until_idle`], but refuses a stack that cdkd may not change, and continues a failed rollback.
-    async fn wait_until_changeable(&self) -> ProviderResult<Option<HostStack>> {
+    async fn wait_until_changeable(&self) -> ProviderResult<Option<CurrentStack>> {
         let prefix = self.stacks.invocation.settings.prefix.as_str();
         match self.wait_until_idle().await? {
             Some(stack) if !stack.is_proxy_of(prefix) => {
@@ -335,11 +345,11 @@ impl UnadoptedResource<'_> {
 
     /// Continues a failed rollback, because CloudFormation refuses all updates until it has succeeded. A rollback fails, for example, if a
     /// broken handler also rejects the earlier properties.
-    async fn continue_rollback(&self) -> ProviderResult<Option<HostStack>> {
+    async fn continue_rollback(&self) -> ProviderResult<Option<CurrentStack>> {
         self.with_context(self.driver().continue_rollback().await)?;
 
         let stack = self.wait_until_idle().await?;
-        if !stack.as_ref().is_some_and(HostStack::has_failed_rollback) {
+        if !stack.as_ref().is_some_and(CurrentStack::has_failed_rollback) {
             return Ok(stack);
         }
 
@@ -356,7 +366,7 @@ impl UnadoptedResource<'_> {
     }
 
     /// Waits until no operation on the stack is in progress. Returns `None` if the stack does not exist.
-    async fn wait_until_idle(&self) -> ProviderResult<Option<HostStack>> {
+    async fn wait_until_idle(&self) -> ProviderResult<Option<CurrentStack>> {
         let stack_state = self.driver().wait_while(|| self.stacks.has_time()).await;
         match self.with_context(stack_state)? {
             StackState::Idle(description) => self.read_template(description).await,
@@ -366,7 +376,7 @@ impl UnadoptedResource<'_> {
     }
 
     /// Reads the stack without waiting for it. Returns `None` if it does not exist.
-    async fn describe(&self) -> ProviderResult<Option<HostStack>> {
+    async fn describe(&self) -> ProviderResult<Option<CurrentStack>> {
         let description = self.with_context(self.driver().describe().await)?;
         if description.is_null() || description["StackStatus"] == "DELETE_COMPLETE" {
             return Ok(None);
@@ -375,7 +385,7 @@ impl UnadoptedResource<'_> {
     }
 
     /// Reads the template of a described stack. Returns `None` if the stack is gone.
-    async fn read_template(&self, description: Value) -> ProviderResult<Option<HostStack>> {
+    async fn read_template(&self, description: Value) -> ProviderResult<Option<CurrentStack>> {
         let response = match self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await {
             Ok(response) => response,
             Err(failure) if is_missing(&failure) => return Ok(None),
@@ -383,7 +393,11 @@ impl UnadoptedResource<'_> {
         };
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
-        Ok(Some(HostStack { description, unadopted: UnadoptedResources::from_template(&template), template }))
+        Ok(Some(CurrentStack {
+            description,
+            unadopted: UnadoptedResources::from_template(&template),
+            template,
+        }))
     }
 
     /// Returns the latest events of the resource. The newest comes first.
@@ -406,7 +420,8 @@ impl UnadoptedResource<'_> {
         self.stacks.invocation.aws.acting_service_apis().stack(&self.stacks.key.region, self.address.stack)
     }
 
-    /// Sends a request with the role that changes resources. CloudFormation itself then uses the stack's service role, if there is one.
+    /// Sends a request with the role that changes resources. The request is about the proxy stack, unless `input` has
+    /// another `StackName`.
     async fn ask(&self, action: &'static str, mut input: Value) -> Result<Value, Failure> {
         if input["StackName"].is_null() {
             input["StackName"] = json!(self.address.stack);

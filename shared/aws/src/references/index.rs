@@ -23,9 +23,9 @@ use crate::store::{Condition, Written};
 /// lack its exports.
 fn index_of(extracts: &RegionReferences) -> Result<Index> {
     let mut records = Vec::new();
-    for (key, record) in extracts.iter() {
-        // `None` says that the `ETag` of the record is not known.
-        records.push((key, record.map_err(Clone::clone)?, None));
+    for (key, extract) in extracts.iter() {
+        let unknown_etag = None;
+        records.push((key, extract.map_err(Clone::clone)?, unknown_etag));
     }
     Ok(Index::rebuild(&extracts.region, records))
 }
@@ -67,8 +67,9 @@ impl IndexStore {
     /// Changes the index of a region, and tries again if another writer was faster. The index is not written
     /// if it still says the same (requirement E6). Returns whether it was written.
     ///
-    /// If a change depends on records, `change` should read them itself, after the index. Otherwise it could
-    /// replace the entry of a newer record by that of an older one.
+    /// `change` is called after each read of the index. If it depends on records, it should read them itself. A record
+    /// that was read before the index may be out of date: another run may have deployed that stack and updated the
+    /// index in between, and `change` would put the old exports back.
     pub async fn change(
         &self,
         region: &Region,
@@ -83,7 +84,8 @@ impl IndexStore {
                 };
                 let (stored_index, mut index) = match parsed {
                     Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
-                    // The exports of the other stacks are only in their records now (requirement E39).
+                    // Starting with an empty index would lose the exports of all other stacks. So the index is rebuilt
+                    // from the records (requirement E39).
                     Some(index::ParsedIndex::Corrupt) => {
                         (None, Box::pin(self.index_from_records(region)).await?)
                     }
@@ -93,7 +95,7 @@ impl IndexStore {
                 change(&mut index).await?;
                 let is_unchanged = match &stored_index {
                     Some(stored_index) => stored_index.has_same_content(&index),
-                    // An index without entries is not created. But it does replace one that cannot be parsed.
+                    // An empty index is not worth creating. But it is written if it replaces a corrupt index.
                     None => body.is_none() && index.names().next().is_none(),
                 };
                 if is_unchanged {
@@ -114,9 +116,10 @@ impl IndexStore {
         index_of(&extracts)
     }
 
-    /// Rebuilds the index of a region, updates `references.json`, and deletes the old versions of both documents. A
-    /// scrub calls this, because they may still have secrets that the records no longer have. Records that
-    /// `references.json` has cached are not read again.
+    /// Rebuilds the index of a region, updates `references.json`, and deletes the old versions of both documents.
+    ///
+    /// A scrub calls this after it has removed secrets from the records, because both documents have copies of exported
+    /// values. A record is not read again if `references.json` has its current extract.
     pub async fn rebuild_and_purge(&self, region: &Region) -> Result<()> {
         let listed_records = self.catalog.list().await?.records_in_region(region);
         let cached_references = self.catalog.read_references_cache(region).await;
@@ -126,6 +129,7 @@ impl IndexStore {
             Ok(())
         })
         .await?;
+        // `extracts` covers all records of the region, so any other entry of the cache belongs to a deleted record.
         self.catalog.update_references_cache(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
         for object_key in [
             index::object_key(&self.settings.prefix, region),

@@ -55,8 +55,11 @@ use crate::store::records::Loaded;
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 use crate::{Invocation, settings, system};
 
-/// Carries out the reads of other stacks that the [handshake](cdkd_core::protocol::handshake) asks for. The run has
-/// written its intent (what it will import, export and remove) into its own record by then, so these reads use a fresh [`View`].
+/// Carries out the reads of other stacks that the [handshake](cdkd_core::protocol::handshake) asks for.
+///
+/// In the handshake, a run first writes its *intent* into its own record: what it will import, export and withdraw. It
+/// then reads the other records, to see whether another run intends the opposite. Records that were cached before the
+/// write would not show that, so these reads use a fresh [`View`].
 pub struct CatalogEffects<'a> {
     view: View<'a>,
     /// Makes scans run one after the other. They need the same records, and so each record is read only once.
@@ -134,18 +137,19 @@ fn borrow_loaded(read: &Result<Option<Loaded>>) -> Result<Option<&Loaded>> {
 
 /// Everything that one step of a run has read about other stacks, so that it reads each document only once.
 ///
-/// A decision that has to see what others wrote after this run's own intent needs a new view.
+/// A view does not notice later changes. For example, a run that has marked an export as withdrawn needs a new view to
+/// search for consumers, because another run may have recorded an import in the meantime.
 pub struct View<'a> {
     invocation: &'a Invocation,
     indexes: RefCell<BTreeMap<Region, Option<Index>>>,
     records: RefCell<BTreeMap<RecordKey, RecordReadResult>>,
     extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     /// The extracts of records that somebody has deleted although their stacks are still deployed, by region.
-    lost_extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
+    deleted_record_extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     catalog: OnceCell<StackCatalog>,
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
-    /// The run, if CloudFormation may be asked for what no record has. Its documents keep the exports that
-    /// CloudFormation has listed. With `None`, only records count.
+    /// The current run, if CloudFormation may be asked for an export or output that no record has. The documents of the
+    /// run cache the exports that CloudFormation has listed. With `None`, CloudFormation is never asked.
     cloudformation_fallback_run: Option<&'a Run>,
     /// If one command deploys to several accounts: the outputs that its deploy in another account creates or changes.
     pending_outputs: PendingOutputs,
@@ -163,7 +167,7 @@ impl<'a> View<'a> {
             indexes: RefCell::default(),
             records: RefCell::default(),
             extracts: RefCell::default(),
-            lost_extracts: RefCell::default(),
+            deleted_record_extracts: RefCell::default(),
             catalog: OnceCell::new(),
             locks: OnceCell::new(),
             cloudformation_fallback_run: None,
@@ -204,7 +208,8 @@ impl<'a> View<'a> {
     /// index names the producer of an export, and the producer's record has the value. If the index does not
     /// help, all records of the region are searched (requirements E19, E32, E33, E37).
     ///
-    /// `dropped` are exports that stacks of this run take away (requirement E29).
+    /// `dropped` are exports that stacks of this run give up, so that other stacks may take their names
+    /// (requirement E29).
     pub async fn import(
         &self,
         own: &RecordKey,
@@ -214,12 +219,14 @@ impl<'a> View<'a> {
     ) -> Result<Imported> {
         let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
 
+        // These are the imported names that no plan of this run exports.
         let mut not_in_run = IndexMap::new();
         for (name, locations) in &reads.exports {
             match planned_stacks.export(own, name) {
                 Some(PredictedValue::Value(found)) => {
                     imported.exports.insert(name.clone(), found);
                 }
+                // The value is known only after the producer is deployed, such as the ARN of a new queue.
                 Some(PredictedValue::After(producer)) => {
                     imported.later_exports.insert(name.clone(), producer);
                 }
@@ -309,6 +316,7 @@ impl<'a> View<'a> {
 
         if let Some(found) = resolve::output(own, &read.source, &read.output, record)? {
             imported.outputs.insert(read.clone(), found);
+            // The source may be a stack that cdkd destroys at its expiry time.
             let last_deploy = record.and_then(Record::deploy);
             if last_deploy.is_some_and(|deploy| deploy.expires_at.is_some()) {
                 imported.expiring.insert(read.source.clone());
@@ -340,8 +348,10 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Asks CloudFormation for the exports that no record of the region has. Fails for each one that is not found, also
-    /// if CloudFormation may not be asked. `resolver` knows these names only after `scan_exports`.
+    /// Adds to `imported` the exports that CloudFormation has and that no record of the region has. Call it after
+    /// `scan_exports`, which finds out which names no record has.
+    ///
+    /// Fails with an error for each name that is still missing. If CloudFormation may not be asked, all of them are.
     async fn import_foreign_exports(
         &self,
         own: &RecordKey,
@@ -352,6 +362,7 @@ impl<'a> View<'a> {
         let absent = resolver.absent();
         let response = match self.cloudformation_fallback_run {
             Some(run) if !absent.is_empty() => self.cloudformation_exports(run, &own.region).await?,
+            // CloudFormation is not asked, and counts as having no exports.
             _ => Rc::new(Lookup::Known(BTreeMap::new())),
         };
         let (cloudformation_exports, refusal_reason) = match &*response {
@@ -492,10 +503,13 @@ impl<'a> View<'a> {
             return add_foreign_outputs(source, reads, &outputs, imported);
         }
 
+        // CloudFormation has not helped either, so a denied read of the record is now an error.
         let loaded = loaded?;
         let record = loaded.as_ref().map(|loaded| &loaded.record);
         for &read in reads {
             let found = if is_in_other_account {
+                // A stack of another account may have the same name and region as `own`. So this skips the check in
+                // `resolve::output` that a stack does not read its own output.
                 let record = record.ok_or_else(|| resolve::no_such_stack(source, &read.output))?;
                 through_role::refuse_secret_output(read, role, record)?;
                 resolve::output_of(source, &read.output, record)
@@ -522,8 +536,7 @@ impl<'a> View<'a> {
         let index = self.cached_index(&own.region).await?;
         let mut resolver = Resolver::new(own, names.keys().copied(), index.as_ref(), dropped.clone());
 
-        // The index is only a hint, so the records of the producers that it names have to confirm it. The names that it
-        // lacks or has wrong are then the resolver's `misses`. Those that no record has are `absent` after the scan.
+        // The index is only a hint, so the record of each producer that it names has to confirm the export.
         let producers = resolver.producers();
         self.load_records(producers.iter().cloned().collect()).await;
         for key in &producers {
@@ -535,6 +548,7 @@ impl<'a> View<'a> {
             }
         }
 
+        // A *miss* is a name that the index lacks, or that the record of the supposed producer does not export.
         if !resolver.misses().is_empty() {
             self.scan_exports(own, index.is_some(), &mut resolver).await?;
         }
@@ -686,8 +700,11 @@ impl<'a> View<'a> {
         Ok(outputs)
     }
 
-    /// Returns the locks that other tools may hold. They have to be read before the records: if such a tool has removed its lock by
-    /// then, its record is already written.
+    /// Returns the locks that other tools, such as the npm tool `cdkd`, may hold. It can also return locks of cdkd's
+    /// own runs.
+    ///
+    /// Such a tool may import a value before it records the import, so only its lock warns of that. Call this before
+    /// reading the records. In the other order, the tool could write its record and unlock between the two reads.
     pub async fn locks(&self) -> Result<Vec<(&RecordKey, Result<&Lock, &Error>)>> {
         let catalog = self.catalog().await?;
         let locks = self.locks.get_or_init(|| self.read_unfamiliar_locks(catalog)).await;
@@ -703,9 +720,9 @@ impl<'a> View<'a> {
         Ok(held)
     }
 
-    /// Reads the listed locks, except those that are known to belong to an execution of cdkd. Such locks do not matter
-    /// here, because cdkd records an import before it uses it. Their `ETag`s are remembered, so that later scans of
-    /// this process need not read them.
+    /// Reads the listed locks, except those that are known to belong to a run of cdkd. A run of cdkd records an import
+    /// before it uses the value, so its lock tells a scan nothing. The process remembers the `ETag`s of such locks, and
+    /// later scans skip them.
     async fn read_unfamiliar_locks(&self, catalog: &StackCatalog) -> Vec<(RecordKey, Result<Option<Lock>>)> {
         let etags_of_cdkd_locks = &self.invocation.aws.known_locks;
         let mut still_listed_etags = BTreeSet::new();
@@ -736,9 +753,9 @@ impl<'a> View<'a> {
     /// miss.
     async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         scan::check_locks(producer, self.locks().await?, settings::now())?;
-        let (mut extracts_by_region, lost_extracts) =
+        let (mut extracts_by_region, deleted_record_extracts) =
             futures::try_join!(self.all_extracts(), self.extracts_of_deleted_records(&producer.region))?;
-        extracts_by_region.push(lost_extracts);
+        extracts_by_region.push(deleted_record_extracts);
         Ok(extracts_by_region)
     }
 
@@ -749,13 +766,13 @@ impl<'a> View<'a> {
         region: &'f Region,
     ) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
-            if let Some(cached) = self.lost_extracts.borrow().get(region) {
+            if let Some(cached) = self.deleted_record_extracts.borrow().get(region) {
                 return Ok(Rc::clone(cached));
             }
 
             let lost = self.invocation.state.lost_records().missing_in(region, self.catalog().await?).await?;
             let extracts = Rc::new(RegionReferences::from_lost_records(region, &lost));
-            self.lost_extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
+            self.deleted_record_extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
             Ok(extracts)
         })
     }
@@ -803,8 +820,8 @@ fn index_of_readable_extracts(region: &Region, extracts: &RegionReferences) -> I
     let mut records = Vec::new();
     for (key, extract) in extracts.iter() {
         if let Ok(extract) = extract {
-            // `None` says that the `ETag` of the record is not known.
-            records.push((key, extract, None));
+            let unknown_etag = None;
+            records.push((key, extract, unknown_etag));
         }
     }
     Index::rebuild(region, records)
