@@ -27,6 +27,7 @@ pub fn count_moves_by_hand(record: &Record, address: &ResourceAddress, differenc
     }
 }
 
+/// Moves the changes of the alias's traffic from `differences.others` to `differences.deployed`.
 fn count_as_drift(alias: &ResourceState, differences: &mut Differences) {
     for difference in mem::take(&mut differences.others) {
         if is_traffic_set_by_template(alias, &difference.property) {
@@ -37,25 +38,31 @@ fn count_as_drift(alias: &ResourceState, differences: &mut Differences) {
     }
 }
 
-/// Whether `path` is in a traffic property that the template sets. A revert could not restore any other.
+/// Whether `path` is in a traffic property that the template sets. For example, a `RoutingConfig` that somebody has
+/// added in the console is not drift if the template has none.
 fn is_traffic_set_by_template(alias: &ResourceState, path: &str) -> bool {
     TRAFFIC.into_iter().any(|name| path.starts_with(name) && alias.properties().get(name).is_some())
 }
 
-/// Whether `CodeDeploy` may shift the traffic of an alias. `stack_resources` are the resources of its stack.
+/// Whether `CodeDeploy` may shift the traffic of an alias. In doubt, the answer is yes, so that a deployment by
+/// `CodeDeploy` is not reported as drift. `stack_resources` are the resources of the alias's stack.
 fn may_be_shifted(alias: &ResourceState, stack_resources: &[&ResourceState]) -> bool {
+    // CloudFormation manages an alias that is in a single-resource stack, or that an adoption has left in its stack.
     let is_managed_by_cloudformation = alias.stack().is_some();
     if has_codedeploy_policy(alias) || is_managed_by_cloudformation {
         return true;
     }
 
-    // A record that comes from another tool has no update policies before its first deploy, so any alias may belong to
-    // a deployment group.
-    let has_deployment_group = stack_resources.iter().copied().any(is_deployment_group_for_lambda);
-    has_deployment_group && !stack_resources.iter().copied().any(has_codedeploy_policy)
+    // A record that another tool has written has no update policies until cdkd deploys the stack. Such a record shows
+    // as a stack with a deployment group, but without any `CodeDeploy` update policy. Each of its aliases may then
+    // belong to the deployment group.
+    let has_deployment_group = stack_resources.iter().copied().any(may_be_deployment_group_for_lambda);
+    let has_any_codedeploy_policy = stack_resources.iter().copied().any(has_codedeploy_policy);
+    has_deployment_group && !has_any_codedeploy_policy
 }
 
-fn is_deployment_group_for_lambda(state: &ResourceState) -> bool {
+/// Whether a resource is a deployment group that may be for Lambda. Only a group for ECS services is ruled out.
+fn may_be_deployment_group_for_lambda(state: &ResourceState) -> bool {
     state.type_name() == DEPLOYMENT_GROUP && state.properties()["ECSServices"].is_null()
 }
 

@@ -1,7 +1,9 @@
-//! Stores the baseline of the drift check: what AWS had for each resource at the first check after a deploy.
+//! Stores the *baseline* (or *observations*) of the drift check: what AWS had for each resource at the first check
+//! after a deploy.
 //!
 //! AWS returns many properties that no template sets, so the template cannot tell whether they have changed. Later
-//! checks compare them with this baseline. Each stack has one such document in the state bucket.
+//! checks compare them with the baseline. Each stack has one baseline document in the state bucket, which
+//! `functions/drift/src/check.rs` reads and writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,15 +23,15 @@ pub fn object_key(prefix: &str, key: &RecordKey) -> String {
     format!("{}{}/{}/observed.json", folder(prefix), key.stack, key.region)
 }
 
-/// Whether an S3 key is a baseline of this prefix. The folder also contains the baselines of longer prefixes, such as
-/// `cdkd/team`.
+/// Whether an S3 key is a baseline of the state prefix `prefix`. The folder of the prefix `cdkd` also contains the
+/// baselines of the prefix `cdkd/team`, and these do not count.
 pub fn is_baseline_key(prefix: &str, key: &str) -> bool {
     let Some(path_in_folder) = key.strip_prefix(&folder(prefix)) else { return false };
     // The three segments are `{stack}/{region}/observed.json`.
     path_in_folder.split('/').count() == 3
 }
 
-/// Returns the folder of these documents.
+/// Returns the folder in the state bucket that has the baselines of a state prefix.
 pub fn folder(prefix: &str) -> String {
     format!("cdkd-drift/{prefix}/")
 }
@@ -37,15 +39,16 @@ pub fn folder(prefix: &str) -> String {
 /// The baseline of a stack, stored as `observed.json`: what AWS had for its resources and those of its nested stacks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Observations {
-    resources: BTreeMap<String, Observed>,
+    /// The keys come from `Resource::name`.
+    resources: BTreeMap<String, ResourceBaseline>,
 }
 
 /// The baseline of one resource: what AWS had for it, without texts that may be secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Observed {
+struct ResourceBaseline {
     identifier: PhysicalId,
-    /// The digest of the deployed properties, and of the names of the drifted ones that the next deploy is to revert. If it
-    /// changes, the baseline no longer applies.
+    /// The digest of the deployed properties, and of the names of the properties that are marked for a revert. So the
+    /// baseline no longer applies after a deploy changes the resource, or after a check marks new drift in it.
     deployed: Digest,
     /// The properties that AWS returned.
     model: Value,
@@ -59,8 +62,8 @@ impl Format for Observations {
 }
 
 impl Observations {
-    /// Parses the document. A malformed one counts as missing, because the next check makes it anew. One of a
-    /// later version of cdkd is refused, so that it is not overwritten.
+    /// Parses the document. A malformed document counts as empty, because the check then writes a new baseline. A
+    /// document from a later version of cdkd is refused, so that it is not overwritten.
     pub fn parse(body: &[u8]) -> Result<Self> {
         match format::read(body) {
             Ok(baseline) => Ok(baseline),
@@ -76,7 +79,7 @@ impl Observations {
         format::write(self)
     }
 
-    /// Returns what AWS had, unless the resource was deployed again since.
+    /// Returns the properties that AWS had, if the resource has a baseline that still applies.
     pub fn observed(&self, resource: &Resource) -> Option<&Value> {
         Some(&self.valid_baseline(resource)?.model)
     }
@@ -86,46 +89,47 @@ impl Observations {
         self.valid_baseline(resource)?.code_hash.as_ref()
     }
 
-    /// Returns the baseline of a resource, unless the resource was replaced or deployed again since.
-    fn valid_baseline(&self, resource: &Resource) -> Option<&Observed> {
-        let observed = self.resources.get(&resource.name())?;
+    /// Returns the baseline of a resource, unless its identifier or its `deployment_digest` has changed since.
+    fn valid_baseline(&self, resource: &Resource) -> Option<&ResourceBaseline> {
+        let baseline = self.resources.get(&resource.name())?;
         let still_applies =
-            observed.identifier == resource.identifier && observed.deployed == deployment_digest(resource);
-        still_applies.then_some(observed)
+            baseline.identifier == resource.identifier && baseline.deployed == deployment_digest(resource);
+        still_applies.then_some(baseline)
     }
 
     /// Stores the hash of a function's code, or forgets it for `None`. This does nothing unless `set` has given the
     /// resource a baseline, in this check or an earlier one.
     pub fn set_code_hash(&mut self, resource: &Resource, hash: Option<CodeHash>) {
-        if let Some(observed) = self.resources.get_mut(&resource.name()) {
-            observed.code_hash = hash;
+        if let Some(baseline) = self.resources.get_mut(&resource.name()) {
+            baseline.code_hash = hash;
         }
     }
 
     /// Makes `model`, which is what AWS has now, the baseline of the resource.
     pub fn set(&mut self, resource: &Resource, model: Value) {
-        let observed = Observed {
+        let baseline = ResourceBaseline {
             identifier: resource.identifier.clone(),
             deployed: deployment_digest(resource),
             model,
             code_hash: None,
         };
-        self.resources.insert(resource.name(), observed);
+        self.resources.insert(resource.name(), baseline);
     }
 
-    /// Hides the secrets that earlier versions of cdkd have not recognized.
+    /// Hides possible secrets in the stored properties. An earlier version of cdkd may have stored a secret that it did
+    /// not recognize.
     pub fn hide(&mut self, secrets: &StackSecrets) {
-        self.resources.values_mut().for_each(|observed| secrets.hide(&mut observed.model));
+        self.resources.values_mut().for_each(|baseline| secrets.hide(&mut baseline.model));
     }
 
-    /// Forgets all resources but these.
+    /// Forgets the baselines of all resources except `resources`.
     pub fn retain<'r>(&mut self, resources: impl IntoIterator<Item = &'r Resource>) {
         let names: BTreeSet<String> = resources.into_iter().map(Resource::name).collect();
         self.resources.retain(|name, _| names.contains(name));
     }
 }
 
-/// Returns the value for [`Observed::deployed`].
+/// Returns the value for [`ResourceBaseline::deployed`].
 fn deployment_digest(resource: &Resource) -> Digest {
     // An earlier check has marked these drifted properties in the record, so that the next deploy reverts them.
     let marked_for_revert = resource.accepted.join(",");

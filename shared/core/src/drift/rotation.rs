@@ -26,7 +26,7 @@ use crate::stack_plan::{comparable, fixed_identity};
 use crate::state::ResourceState;
 use crate::value::{MASK, Node, Secret, Text};
 
-/// A text that no resource has. If filling it in causes no difference, AWS does not return that property.
+/// A text that no resource has. If filling it in causes no difference, AWS does not return the text that it replaces.
 const PROBE_VALUE: &str = "a value that no resource has";
 
 /// What services write in the place of a value that they do not return, in lower case.
@@ -46,7 +46,7 @@ impl SecretText {
         json::segments(&self.pointer).collect::<Vec<_>>().join(".")
     }
 
-    /// Returns the name of the property that it is in.
+    /// Returns the top-level property that contains the text, such as `Environment`.
     pub fn property(&self) -> String {
         json::segments(&self.pointer).next().unwrap_or_default()
     }
@@ -60,7 +60,7 @@ pub struct CurrentText<'p> {
     pub secrets: Vec<(&'p Secret, &'p str)>,
 }
 
-/// A text for which AWS has another value than its references have now.
+/// A text whose value in AWS differs from what a deploy would send now.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutdatedText {
     pub source: SecretText,
@@ -69,8 +69,11 @@ pub struct OutdatedText {
 }
 
 impl OutdatedText {
-    /// Returns the entry for the report. Neither value may be shown, so `before` lists the outdated references instead.
-    /// It is the mask if there are none, which means that somebody has edited the text around the references.
+    /// Returns the entry for the report. Neither the old nor the new value may be shown, so `before` lists the outdated
+    /// references instead.
+    ///
+    /// No reference is outdated if somebody has only edited the text around the secrets, such as the host in a URL.
+    /// `before` is then the mask.
     pub fn difference(&self) -> Difference {
         let before = if self.references.is_empty() { MASK.to_owned() } else { self.references.join(", ") };
         Difference { property: self.source.location(), before: Some(before.into()), now: Some(HIDDEN.into()) }
@@ -132,7 +135,8 @@ fn dynamic_references_of(secret: &Secret) -> Vec<String> {
         return encoded.secrets().flat_map(dynamic_references_of).collect();
     }
 
-    // Nobody rotates these two kinds of secrets.
+    // Two kinds of secrets do not come from a reference of the app, and nobody rotates them: a secret that AWS has
+    // generated for a resource, and a sensitive attribute that cdkd keeps in an attribute secret.
     let is_generated_by_aws = secret.minted.is_some();
     let is_from_custom_resource = is_in_attribute_store(secret);
     if is_generated_by_aws || is_from_custom_resource {
@@ -148,6 +152,9 @@ struct Filling<'f> {
     pointer: &'f str,
     value: &'f str,
 }
+
+/// Leaves all masks in place, so that the comparison skips each text with a secret.
+const NO_FILLINGS: &[Filling<'static>] = &[];
 
 /// Compares the texts of one resource with what AWS has.
 pub struct SecretComparison<'c> {
@@ -170,8 +177,8 @@ impl<'c> SecretComparison<'c> {
         Self { state, resource, schema, masked: deployed(state), model }
     }
 
-    /// Whether AWS returns `candidate`, which is one of `all_texts`. This needs no plaintext, so a secret that AWS never
-    /// returns, such as a database's password, is not read.
+    /// Whether AWS returns `candidate`, which is one of `all_texts`. The test fills in `PROBE_VALUE`, and needs no
+    /// plaintext. So the check never reads a secret that AWS does not return, such as a database's password.
     pub fn is_returned(&self, candidate: &SecretText, all_texts: &[SecretText]) -> bool {
         let probes: Vec<Filling<'_>> =
             all_texts.iter().map(|other| Filling { pointer: &other.pointer, value: PROBE_VALUE }).collect();
@@ -184,7 +191,7 @@ impl<'c> SecretComparison<'c> {
             .iter()
             .map(|current| Filling { pointer: &current.source.pointer, value: current.value })
             .collect();
-        if !self.adds_differences(&all_fillings, &[]) {
+        if !self.adds_differences(&all_fillings, NO_FILLINGS) {
             return Vec::new();
         }
 
@@ -198,13 +205,16 @@ impl<'c> SecretComparison<'c> {
         outdated
     }
 
-    /// Whether a value causes a difference, either alone or together with the rest of `all_fillings`.
+    /// Whether `filling` causes a difference, either alone or together with the rest of `all_fillings`.
     ///
-    /// Each test misses a case. Alone, the value may change nothing, because one remaining mask can hide a whole
-    /// definition with substitutions. Together with the rest, it may add nothing to the count, because an item of a
-    /// list can count as one difference however many of its values differ.
+    /// Both tests are needed:
+    ///
+    /// - A state machine has two secrets in its `DefinitionSubstitutions`. While one of them is still a mask, the whole
+    ///   definition is skipped. So a filling alone changes nothing.
+    /// - A list item has two outdated secrets, but can count as a single difference. So a filling adds nothing to the
+    ///   count if the other one is already there.
     fn makes_difference(&self, filling: Filling<'_>, all_fillings: &[Filling<'_>]) -> bool {
-        if self.adds_differences(&[filling], &[]) {
+        if self.adds_differences(&[filling], NO_FILLINGS) {
             return true;
         }
 
@@ -232,7 +242,9 @@ impl<'c> SecretComparison<'c> {
         if let Some(part) = parts.find(|part| part.key == self.resource.part) {
             properties = part.desired;
         }
-        compare(&self.schema, &properties, None, &self.model).deployed.len()
+        // Only differences from the template count here, so no baseline of an earlier check is needed.
+        let baseline = None;
+        compare(&self.schema, &properties, baseline, &self.model).deployed.len()
     }
 
     /// Returns the references in an outdated text whose values AWS lacks. In a URL, that may be the password but not
@@ -260,7 +272,8 @@ fn mask_withheld_values(type_name: &str, model: &Value) -> Value {
     for (name, property) in model.as_object_mut().into_iter().flatten() {
         let is_always_returned = facts(type_name).drift.always_returned.contains(name);
         json::edit_strings(property, &mut |text| {
-            // If AWS always returns a property, an empty text in it is one that somebody has emptied.
+            // An empty text may be a value that AWS withholds. But AWS always returns some properties, such as a
+            // function's `Environment`. An empty text there means that somebody has emptied it.
             let is_left_empty_by_aws = text.is_empty() && !is_always_returned;
             if is_left_empty_by_aws || contains_mask_of_aws(text) {
                 MASK.clone_into(text);
@@ -275,7 +288,8 @@ fn contains_mask_of_aws(text: &str) -> bool {
     MASKS_OF_AWS.iter().any(|mask| lower_case.contains(mask))
 }
 
-/// Whether a revert can give a resource the current value of a text: by an update, or by a replacement that is known to lose nothing.
+/// Whether a revert can give a resource the current value of a text. It can update a function's variable, and it can
+/// replace an ECS task definition, which loses nothing. It cannot change the `MasterUsername` of a database.
 pub fn can_revert_update_secret(state: &ResourceState, text: &SecretText) -> bool {
     // A type that cdkd deploys in parts, such as `AWS::IAM::Policy`, gets its parts written again.
     if schema::is_expanded(state.type_name()) {
@@ -303,9 +317,10 @@ fn revert_may_replace(state: &ResourceState, schema: &TypeSchema, text: &SecretT
 
 /// Whether a resource may be replaced only to give it the current value of a secret.
 fn is_safe_to_replace(state: &ResourceState, schema: &TypeSchema) -> bool {
-    let type_allows_it = facts(state.type_name()).drift.is_replaced_for_secrets;
+    // Only a few types are known to lose nothing in a replacement, such as task definitions and SNS subscriptions.
+    let loses_nothing = facts(state.type_name()).drift.is_replaced_for_secrets;
     let is_managed_by_cloudformation = state.stack().is_some();
-    if !type_allows_it || is_managed_by_cloudformation {
+    if !loses_nothing || is_managed_by_cloudformation {
         return false;
     }
 

@@ -27,14 +27,16 @@ pub fn secrets_of(record: &Record) -> BTreeSet<Secret> {
 
 /// Recognizes and hides the texts that may contain a secret of one stack.
 pub struct StackSecrets {
-    /// Finds the plaintexts of the secrets. It is `None` in a plan, which may not read secrets, and if a secret cannot
-    /// be read. Then any text may contain one, unless it is an ARN, a plain word or number, or in the record.
+    /// Finds the plaintexts of the secrets. It is `None` in a plan, which may not read secrets, and in a drift check
+    /// that could not read one of them. Any text may then contain a secret, unless the text is an ARN, is a plain word
+    /// or number, or occurs in the record.
     redactor: Option<Redactor>,
-    /// The texts of the state record, which are no secrets.
+    /// The texts of the state record. A record has no plaintexts of secrets, so these texts may be shown.
     on_record: KnownTexts,
 }
 
 impl StackSecrets {
+    /// Creates the filter. `redactor` has to know all secrets of the stack, or else be `None`.
     pub fn new(record: &Record, redactor: Option<Redactor>) -> Self {
         let mut on_record = KnownTexts::default();
         // A stack without secrets has nothing to hide, and needs no list of harmless texts.
@@ -51,16 +53,18 @@ impl StackSecrets {
             return false;
         }
         let Some(redactor) = &self.redactor else {
-            // A common text is a plain word or number, such as `postgres` or `5432`.
+            // The plaintexts are unknown, so only harmless texts are shown, such as `postgres` or `5432`.
             return !is_plain_word_or_number(text) && !self.on_record.contains(text);
         };
 
-        // A plaintext that the record also has as an ordinary text is no reason to hide anything.
+        // For example, a secret's value is `prod`, and a queue in the record is named `prod-orders`. The record shows
+        // that text anyway, so it is no reason to hide anything.
         let mut plaintexts = redactor.find(text).into_iter().filter_map(|found| text.get(found.range));
         plaintexts.any(|plaintext| !self.on_record.contains(plaintext))
     }
 
-    /// Hides whole texts, so that later comparisons leave them out.
+    /// Replaces each string that may contain a secret with `HIDDEN`. The whole string is replaced, and not only the
+    /// secret in it, so that later comparisons with the baseline leave the string out.
     pub fn hide(&self, value: &mut Value) {
         edit_strings(value, &mut |text| {
             if self.may_contain_secret(text) {
@@ -79,7 +83,8 @@ impl StackSecrets {
         }
     }
 
-    /// Hides the key of a list item in a path such as `Tags[team].Value`, if that key may be a secret.
+    /// Hides the key of the first list item in a path, if that key may be a secret. The rest of the path is dropped
+    /// with it: of `Tags[team].Value`, only `Tags` stays visible.
     fn hide_key_in_path(&self, path: &mut String) {
         let Some((list, rest)) = path.split_once('[') else { return };
         let key = rest.split(']').next().unwrap_or(rest);

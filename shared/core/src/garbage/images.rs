@@ -1,7 +1,12 @@
-//! Turns the images of an ECR repository into assets for the garbage collection, and groups those that belong together.
+//! Turns the images of an ECR repository into assets for the garbage collection, and groups the images that belong
+//! together.
 //!
-//! A multi-platform image is an *index* that lists one image for each platform, and these mostly have no tags. Neither do signatures.
-//! No template names them, but they are in use as long as their index or their signed image is.
+//! A multi-platform image is an *index* that lists one image for each platform. A template names only the index, and
+//! the listed images mostly have no tags. But they are in use as long as their index is. Likewise, a signature is an
+//! image without a tag, and is in use as long as the signed image is.
+//!
+//! An image's *keepers* are the images that keep it in use: the indexes that list it, and the image that it signs or
+//! describes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,13 +62,14 @@ pub fn digests_in_index(manifest: &str) -> Result<Vec<String>> {
 pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
     let by_digest: BTreeMap<&str, &Image> =
         images.iter().map(|image| (image.digest.as_str(), image)).collect();
-    let parents = parents_by_digest(images);
+    let keepers = keepers_by_digest(images);
 
     let mut assets = Vec::new();
     for image in images {
-        // The group of an image has the image itself, the indexes that list it, the image that it signs or describes,
-        // and in turn those of each of them. The image stays as long as any member of its group does.
-        let group_digests = with_ancestors(&image.digest, &parents);
+        // The group of an image has the image itself, its keepers, their keepers, and so on. For example, the group of
+        // a signature has the signed `arm64` image, and the index that lists the `arm64` image. An image is kept as
+        // long as any member of its group is in use.
+        let group_digests = with_all_keepers(&image.digest, &keepers);
         let group: Vec<&Image> =
             group_digests.iter().filter_map(|digest| by_digest.get(digest).copied()).collect();
         assets.extend(assets_of_image(repository, image, &group));
@@ -75,7 +81,8 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
 fn assets_of_image(repository: &str, image: &Image, group: &[&Image]) -> Vec<StoredAsset> {
     let group_names: BTreeSet<String> =
         group.iter().flat_map(|member| names_of(repository, member)).collect();
-    // An image counts as young as long as any image of its group is.
+    // The collection spares recently published assets. A new index may list an old image, so the newest push in the
+    // group counts.
     let published = group.iter().map(|member| member.pushed).max().unwrap_or(image.pushed);
 
     let asset_names = match image.tags.as_slice() {
@@ -93,27 +100,27 @@ fn assets_of_image(repository: &str, image: &Image, group: &[&Image]) -> Vec<Sto
     assets
 }
 
-/// Returns for each image the digests of the images that keep it in use: the indexes that list it, and its subject.
-fn parents_by_digest(images: &[Image]) -> BTreeMap<&str, Vec<&str>> {
-    let mut parents: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+/// Returns the digests of each image's direct keepers: the indexes that list it, and its `subject`.
+fn keepers_by_digest(images: &[Image]) -> BTreeMap<&str, Vec<&str>> {
+    let mut keepers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for image in images {
         for part in &image.parts {
-            parents.entry(part).or_default().push(&image.digest);
+            keepers.entry(part).or_default().push(&image.digest);
         }
         if let Some(subject) = &image.subject {
-            parents.entry(&image.digest).or_default().push(subject);
+            keepers.entry(&image.digest).or_default().push(subject);
         }
     }
-    parents
+    keepers
 }
 
-/// Returns a digest with its parents, their parents, and so on.
-fn with_ancestors<'i>(digest: &'i str, parents: &BTreeMap<&'i str, Vec<&'i str>>) -> BTreeSet<&'i str> {
+/// Returns a digest with its keepers, their keepers, and so on.
+fn with_all_keepers<'i>(digest: &'i str, keepers: &BTreeMap<&'i str, Vec<&'i str>>) -> BTreeSet<&'i str> {
     let mut group = BTreeSet::new();
     let mut to_visit = vec![digest];
     while let Some(digest) = to_visit.pop() {
         if group.insert(digest) {
-            to_visit.extend(parents.get(digest).into_iter().flatten());
+            to_visit.extend(keepers.get(digest).into_iter().flatten());
         }
     }
     group

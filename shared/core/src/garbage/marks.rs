@@ -25,8 +25,9 @@ use crate::timestamp::Timestamp;
 /// How long an unused asset is marked before it is deleted. A run publishes its assets before it takes a lock, so a
 /// collection may miss a run that has just started. After this time, the run's lock or record shows what it uses.
 const GRACE_PERIOD: Duration = Duration::from_hours(24);
-/// How long a deletion is remembered. A run may see the asset just before it is deleted, and read the marks afterwards. Both
-/// happen in one Lambda invocation, so an hour is enough.
+/// How long a `Deleting` mark stays after its deadline. A run may see the asset just before it is deleted, and read the
+/// marks afterwards. The mark then tells the run to publish the asset again. The run does both in one Lambda
+/// invocation, so an hour is enough.
 const DELETION_REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
 /// Returns the key of the marks of a region in the state bucket.
@@ -83,20 +84,23 @@ impl Marks {
         format::write(self)
     }
 
-    /// Marks the unused assets, and removes the marks of all others, except those of recent deletions. Returns
-    /// `Marked`, `Due` or `Deleted` for each unused asset, in the same order. `now` is the time before anything was
-    /// read.
+    /// Marks the `unused` assets. An asset that is in use again loses its mark, unless it is the mark of a recent
+    /// deletion.
+    ///
+    /// Returns `Marked`, `Due` or `Deleted` for each unused asset, in the same order. `now` is the time before the
+    /// collection has read any document.
     pub fn update(&mut self, unused: &[&str], now: Timestamp) -> Vec<Reason> {
-        let earlier = self.marks.clone();
-        // Only the marks of recent deletions stay. The loop marks the assets that are still unused again.
+        let earlier_marks = self.marks.clone();
+        // Only the marks of recent deletions stay. The loop puts back the marks of the assets that are still unused.
         self.marks.retain(|_, mark| mark.is_recent_deletion(now));
 
         let mut reasons = Vec::new();
         for &name in unused {
-            let mark = match earlier.get(name).copied() {
+            let mark = match earlier_marks.get(name).copied() {
                 Some(Mark::Marked(since)) => Mark::Marked(since),
                 Some(Mark::Deleting(deadline)) if deadline > now => Mark::Deleting(deadline),
-                // An asset that outlived its deletion is marked like a new one, because a run may rely on it again.
+                // An asset may still exist after the deadline of its deletion: the delete has failed, or a run has
+                // published the asset again. That run may rely on it, so the grace period starts anew.
                 Some(Mark::Deleting(_)) | None => Mark::Marked(now),
             };
             self.marks.insert(name.to_owned(), mark);
@@ -105,13 +109,13 @@ impl Marks {
         reasons
     }
 
-    /// Marks these assets as being deleted, with the deadline `until`.
-    pub fn mark_as_deleting<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, until: Timestamp) {
-        self.marks.extend(assets.into_iter().map(|name| (name.to_owned(), Mark::Deleting(until))));
+    /// Marks these assets as being deleted. The caller must send no delete request after `deadline`.
+    pub fn mark_as_deleting<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, deadline: Timestamp) {
+        self.marks.extend(assets.into_iter().map(|name| (name.to_owned(), Mark::Deleting(deadline))));
     }
 
-    /// Removes the marks from the assets that a run relies on. Returns the assets for which it is too late, because they are
-    /// being deleted: the run has to publish those again.
+    /// Removes the marks from the assets that a run relies on. An asset that is being deleted, or was deleted recently,
+    /// keeps its mark and is returned: the run has to publish it again.
     pub fn unmark_needed<'a>(
         &mut self,
         assets: impl IntoIterator<Item = &'a str>,
@@ -123,9 +127,9 @@ impl Marks {
                 Some(Mark::Marked(_)) => {
                     self.marks.remove(name);
                 }
-                Some(mark @ Mark::Deleting(until)) if mark.is_recent_deletion(now) => {
+                Some(mark @ Mark::Deleting(deadline)) if mark.is_recent_deletion(now) => {
                     again.assets.push(name.to_owned());
-                    again.after = again.after.max(*until);
+                    again.after = again.after.max(*deadline);
                 }
                 // The asset has no mark, or its deletion ended so long ago that the run cannot have seen the old copy.
                 Some(Mark::Deleting(_)) | None => {}
@@ -147,7 +151,7 @@ impl Mark {
 
     /// Whether this is the mark of a current or recent deletion.
     fn is_recent_deletion(self, now: Timestamp) -> bool {
-        matches!(self, Self::Deleting(until) if until + DELETION_REMEMBERED_FOR > now)
+        matches!(self, Self::Deleting(deadline) if deadline + DELETION_REMEMBERED_FOR > now)
     }
 }
 

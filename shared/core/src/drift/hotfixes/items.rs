@@ -1,7 +1,9 @@
-//! Narrows the search for overwritten manual changes (*hotfixes*) to the list items that an update really writes.
+//! Narrows the search for overwritten manual changes (*hotfixes*) in `mod.rs` to the list items that an update really
+//! writes.
 //!
 //! An update does not send tags and some other lists as a whole. For example, it keeps a tag that somebody has added in
-//! the console. Such items are removed before the comparison, so that the plan does not warn about them.
+//! the console. The items that the update leaves alone are removed before the comparison, so that the plan does not
+//! warn about them.
 
 use serde_json::{Value, json};
 
@@ -12,12 +14,15 @@ use crate::provider::ProviderKind;
 use crate::resource_types::facts;
 use crate::schema::TypeSchema;
 
-/// The members that tell the items of these lists apart.
-const KEYS: [&str; 3] = ["Key", "PolicyName", "Id"];
+/// The members that identify a list item: the `Key` of a tag, the `PolicyName` of an inline policy, and the `Id` of a
+/// target of an `AWS::Events::Rule`.
+const ITEM_KEY_MEMBERS: [&str; 3] = ["Key", "PolicyName", "Id"];
 
 /// The items that an update sets or removes in one list.
 pub(super) struct WrittenItems<'u> {
+    /// The name of the property that has the list, such as `Tags`.
     list: &'u str,
+    /// The items in their recorded and in their desired form. A tag whose value changes is here twice.
     items: Vec<Value>,
     /// Whether the items are rules of a security group, which are compared as EC2 compares them.
     are_traffic_rules: bool,
@@ -34,10 +39,12 @@ impl PlannedUpdate<'_> {
         let desired = items_of(&self.desired[list]);
         let mut items = [before.as_slice(), desired.as_slice()].concat();
 
-        // Cloud Control gets all items of the template. The other providers write only those that differ from the record.
+        // Cloud Control gets all items of the template, so it also resets a tag that only a person has changed. The
+        // other providers write only the items in which the template differs from the record.
         let writes_unchanged_items = self.step.provider.is_some_and(ProviderKind::patches_live_model);
         if !writes_unchanged_items {
-            items.retain(|item| !before.contains(item) || !desired.contains(item));
+            let is_unchanged = |item: &Value| before.contains(item) && desired.contains(item);
+            items.retain(|item| !is_unchanged(item));
         }
 
         let are_traffic_rules = is_shared_list(schema, list) && facts(&schema.type_name).has_traffic_rules();
@@ -49,6 +56,7 @@ impl PlannedUpdate<'_> {
         if is_tags_property(schema, list) || is_shared_list(schema, list) {
             return true;
         }
+        // For example, a direct call adds and removes the `Targets` of an EventBridge rule one by one.
         let is_direct_call = self.step.provider == Some(ProviderKind::Service);
         is_direct_call && is_updated_by_item(&schema.type_name, list)
     }
@@ -67,15 +75,16 @@ impl WrittenItems<'_> {
     /// Removes the items from `properties` that the update does not write.
     pub fn remove_unwritten_items(&self, properties: &mut Value) {
         match properties.get_mut(self.list) {
-            Some(Value::Array(items)) => items.retain(|item| self.contains(item)),
-            Some(Value::Object(tags)) => tags.retain(|key, _| self.contains(&json!({ "Key": key }))),
+            Some(Value::Array(items)) => items.retain(|item| self.is_written(item)),
+            Some(Value::Object(tags)) => tags.retain(|key, _| self.is_written(&json!({ "Key": key }))),
             _ => {}
         }
     }
 
-    /// Whether the update writes this item. An item that has one of the [`KEYS`] is recognized by that member alone.
-    fn contains(&self, item: &Value) -> bool {
-        let key = KEYS.into_iter().find(|key| item.get(key).is_some());
+    /// Whether the update writes this item. An item that has one of the [`ITEM_KEY_MEMBERS`] is recognized by that
+    /// member alone. For example, the tag `team` is written even if somebody has given it another value.
+    fn is_written(&self, item: &Value) -> bool {
+        let key = ITEM_KEY_MEMBERS.into_iter().find(|key| item.get(key).is_some());
 
         self.items.iter().any(|written| match key {
             Some(key) => written[key] == item[key],

@@ -73,8 +73,8 @@ pub fn updates_to_read(deployment: &Deployment, reads: UpdateReads) -> Vec<Plann
     updates
 }
 
-/// Returns the filter for the secrets of a stack, if it has or gets any. A plan may not read secrets, so any unknown
-/// text is treated as one.
+/// Returns the filter that hides possible secrets in the reported values. Returns `None` if the stack neither has nor
+/// gets a secret.
 pub fn secrets_to_hide(deployment: &Deployment) -> Option<StackSecrets> {
     let record = &deployment.stack.record;
     let gets_secrets = deployment.planned.plan().applies.iter().any(|step| has_secret(&step.desired));
@@ -82,11 +82,12 @@ pub fn secrets_to_hide(deployment: &Deployment) -> Option<StackSecrets> {
         return None;
     }
 
+    // A plan may not read secrets. Without their plaintexts, the filter hides each text that could be a secret.
     let redactor = None;
     Some(StackSecrets::new(record, redactor))
 }
 
-/// Returns the notice about all the reads that have failed. `first` names one of them, with its reason.
+/// Returns one notice about all `count` reads that have failed. `first` names the first resource, with the reason.
 pub fn notice_of_failed_reads(count: usize, first: &str) -> String {
     let resources = several(count, "resource");
     format!(
@@ -96,7 +97,8 @@ pub fn notice_of_failed_reads(count: usize, first: &str) -> String {
 }
 
 impl<'p> PlannedUpdate<'p> {
-    /// Returns nothing unless the step updates a resource that can be read.
+    /// Returns one update for the step's resource, or one for each part that changes. Returns nothing unless the step
+    /// updates a resource that can be read.
     fn for_step(step: &'p Step, account: &Account, region: &Region) -> Vec<Self> {
         let mut updates = Vec::new();
         let Some(state) = &step.before else { return updates };
@@ -121,7 +123,8 @@ impl<'p> PlannedUpdate<'p> {
         updates
     }
 
-    /// Whether the update does more than to deploy new code, or to pass on what that produces, such as a new version.
+    /// Whether the update changes a setting, such as a function's timeout. New code is no setting. Neither is a value
+    /// that only follows from another resource, such as the new version to which an alias points.
     fn changes_settings(&self) -> bool {
         let reverts_drift = self.state.changed_by_hand().next().is_some();
         if reverts_drift {
@@ -198,7 +201,8 @@ impl<'p> PlannedUpdate<'p> {
                 }
             }
 
-            // A property that the update removes gets its default, so the comparison expects that value.
+            // For example, the update removes `State` from an EventBridge rule, which sets the rule to `ENABLED`. So a
+            // side that lacks a sent property is compared as if it had the default.
             if sides.live.get(name).is_some()
                 && let Some(default) = default_value(&schema.type_name, name, &self.desired)
             {
@@ -207,7 +211,7 @@ impl<'p> PlannedUpdate<'p> {
             }
         }
 
-        keep_removed_members(&mut sides.desired, &sides.deployed, &sides.live);
+        put_back_removed_members(&mut sides.desired, &sides.deployed, &sides.live);
         sides
     }
 
@@ -221,11 +225,13 @@ impl<'p> PlannedUpdate<'p> {
         tried_to_remove || all_differences(schema, &json!({ property: attempted }), live).is_empty()
     }
 
-    /// Converts a drifted value to the entry for the plan, and hides what may be a secret.
+    /// Converts a drifted value to the entry for the plan, and hides what may be a secret. The caller sets `removes`.
     fn without_secrets(&self, drifted: Difference, secrets: Option<&StackSecrets>) -> Overwrite {
-        // Somebody may have typed the very secret that the template now refers to.
+        // For example, somebody has typed a password into a variable in the console, and the template now refers to a
+        // secret with that password. So the live value is hidden if the property gets a secret.
         let gets_secret = has_secret(&self.desired[top_level_property(&drifted.property)]);
 
+        // `hide_in` takes a `Differences`, so the single difference is wrapped in one.
         let mut differences = Differences { deployed: vec![drifted], ..Differences::default() };
         if let Some(secrets) = secrets {
             secrets.hide_in(&mut differences);
@@ -266,7 +272,9 @@ fn insert_if_absent(properties: &mut Value, name: &str, value: &Value) {
     }
 }
 
-/// Returns what the properties of a step's resource say about one of its parts, unless they lack that part.
+/// Returns the properties of the part `resource`, given the `properties` of the step's whole resource. A resource
+/// without parts keeps its properties. Returns `None` if the part is missing, as when a policy no longer lists the
+/// role.
 fn properties_of_part(step: &Step, resource: &Resource, properties: &Value) -> Option<Value> {
     let properties = without_attributes(&step.type_name, properties.clone());
     let Some(parts) = schema::expand(&step.type_name, &properties) else { return Some(properties) };
@@ -285,23 +293,24 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
         patch(&schema, &compared, desired).iter().filter_map(schema::patched_property).collect();
     sent.retain(|name| !kept.contains(name));
 
-    // A direct call sends some properties only together, so a change of one overwrites all of them.
-    let together = sent_together(&resource.type_name);
-    let sends_one_of_them = sent.iter().any(|name| together.contains(&name.as_str()));
+    // A direct call sends some properties only together. For example, a new `FunctionVersion` of a Lambda alias also
+    // overwrites its `Description` and `RoutingConfig`.
+    let group = sent_together(&resource.type_name);
+    let sends_any_of_group = sent.iter().any(|name| group.contains(&name.as_str()));
     let is_direct_call = step.provider == Some(ProviderKind::Service);
-    if sends_one_of_them && is_direct_call {
-        sent.retain(|name| !together.contains(&name.as_str()));
-        sent.extend(together.iter().map(|name| (*name).to_owned()));
+    if sends_any_of_group && is_direct_call {
+        sent.retain(|name| !group.contains(&name.as_str()));
+        sent.extend(group.iter().map(|name| (*name).to_owned()));
     }
     sent
 }
 
-/// Returns a copy of `before` from which a patch to `desired` includes the properties that the step is planned for
-/// (`step.why`).
+/// Returns a copy of `before` that differs from `desired` in the properties that the step is planned for (`step.why`).
+/// A patch has only the properties that differ, so it would otherwise miss some that the update sends.
 ///
-/// A patch has only the properties that differ. But if a drift check has marked a property for the next deploy to
-/// revert (`resource.accepted`), the update sends it although the record agrees with the template. If the template
-/// leaves such a property out, the update removes it.
+/// For example, a drift check has marked a function's `Timeout` for the next deploy to revert (`resource.accepted`).
+/// The record still agrees with the template, but the update sends `Timeout`. If the template does not set `Timeout`,
+/// the update removes it.
 fn with_forced_differences(step: &Step, resource: &Resource, before: &Value, desired: &Value) -> Value {
     let mut compared = before.clone();
     if let Some(properties) = compared.as_object_mut() {
@@ -322,7 +331,8 @@ fn with_forced_differences(step: &Step, resource: &Resource, before: &Value, des
 /// that scales. The update overwrites these too.
 fn all_differences(schema: &TypeSchema, expected: &Value, live: &Value) -> Vec<Difference> {
     let differences = compare(schema, expected, None, live);
-    // An entry of `others` without `before` is an addition, such as a list item of another resource. It is left out.
+    // An entry of `others` without `before` is an addition, such as a policy that another resource has attached to a
+    // role. Additions are left out.
     let changed_by_aws = differences.others.into_iter().filter(|other| other.before.is_some());
 
     differences.deployed.into_iter().chain(changed_by_aws).collect()
@@ -332,19 +342,20 @@ fn all_differences(schema: &TypeSchema, expected: &Value, live: &Value) -> Vec<D
 ///
 /// For example, a variable was deployed as `1`, somebody has set it to `2`, and the new template drops it. The update
 /// overwrites the `2`, but a comparison ignores members that `desired` lacks. With the `1` put back, it finds the `2`.
-fn keep_removed_members(desired: &mut Value, deployed: &Value, live: &Value) {
+fn put_back_removed_members(desired: &mut Value, deployed: &Value, live: &Value) {
     let Some(desired) = desired.as_object_mut() else { return };
 
     for (name, value) in deployed.as_object().into_iter().flatten() {
         let Some(live) = live.get(name) else { continue };
         let member = desired.entry(name).or_insert_with(|| value.clone());
-        keep_removed_members(member, value, live);
+        put_back_removed_members(member, value, live);
     }
 }
 
 /// Whether `change`, a difference between the template and AWS, is about the same value as `drifted`, a difference
 /// between the deployed properties and AWS.
 fn overwrites(change: &Difference, drifted: &Difference) -> bool {
+    // One path may lie within the other, as `Environment.Variables.A` lies within `Environment`.
     if change.property != drifted.property {
         return is_within(&change.property, &drifted.property)
             || is_within(&drifted.property, &change.property);
@@ -376,6 +387,7 @@ fn top_level_property(path: &str) -> &str {
     path.split(['.', '[']).next().unwrap_or(path)
 }
 
+/// Whether a value in stored form has a dynamic reference or a mask.
 fn has_secret(stored: &Value) -> bool {
     strings(stored).any(|text| text.contains(REFERENCE_PREFIX) || text.contains(MASK))
 }
