@@ -33,17 +33,12 @@ pub async fn write(
 }
 
 /// Replaces hidden values in the outputs of a stack by the real ones. Warns about each value that cannot be read.
-///
-/// A hidden value contains either `MASK`, or a dynamic reference to a secret in which cdkd keeps attributes of
-/// resources. The names of those secrets begin with `PREFIX`.
 async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Client, terminal: &Terminal) {
-    let is_hidden =
-        |value: &Value| value.as_str().is_some_and(|text| text.contains(MASK) || text.contains(PREFIX));
     if !outputs.values().any(is_hidden) {
         return;
     }
-    // For an output whose secrets cannot be recognized from its text alone, the state record has a *note*, which says
-    // which parts of the text are which secrets.
+    // A mask does not say which secret it hides. So the state record has a *note* for such an output, which says which
+    // parts of the text are which secrets.
     let notes = client.record(key).await.map(|record| record.output_texts());
 
     for (name, value) in outputs.iter_mut().filter(|(_, value)| is_hidden(value)) {
@@ -52,7 +47,7 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
         let note = notes.as_ref().ok().and_then(|notes| notes.get(name)).map(|note| json!({ "": note }));
         let Some(text) = lift(value, note.as_ref()).scalar_text() else { continue };
 
-        let why = match Box::pin(plaintext(&text, key, client)).await {
+        let why_hidden = match Box::pin(plaintext(&text, key, client)).await {
             // A mask remains if no note says which secret it hides, or if the record with the notes could not be read.
             Ok(plain) if plain.contains(MASK) => match &notes {
                 Err(error) => error.message.clone(),
@@ -66,12 +61,21 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
             }
             Err(error) => error.message.clone(),
         };
-        terminal.warn(&format!("the outputs file lacks the value of the output `{name}` of {key}: {why}"));
+        terminal
+            .warn(&format!("the outputs file lacks the value of the output `{name}` of {key}: {why_hidden}"));
     }
 }
 
-/// Returns the text with two kinds of secrets filled in: those that AWS has generated as an attribute of a resource (`minted`), and those
-/// that cdkd itself keeps in Secrets Manager (`is_in_attribute_store`).
+/// Whether an output has a mask, or a dynamic reference to a secret in which cdkd keeps attributes of resources. The
+/// names of those secrets begin with `PREFIX`.
+fn is_hidden(value: &Value) -> bool {
+    value.as_str().is_some_and(|text| text.contains(MASK) || text.contains(PREFIX))
+}
+
+/// Returns the text with two kinds of secrets filled in:
+///
+/// - A secret that AWS has generated, such as that of a Cognito client, is read from its resource (`minted`).
+/// - A secret that cdkd itself keeps is read from Secrets Manager (`is_in_attribute_store`).
 async fn plaintext(text: &Text, key: &RecordKey, client: &Client) -> Result<String> {
     let mut plain = String::new();
     for piece in text.pieces() {

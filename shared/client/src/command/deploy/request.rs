@@ -182,12 +182,12 @@ pub fn by_name(values: &[(String, String)]) -> Map<String, Value> {
 /// A run that is ready to start.
 pub struct Request {
     pub client: Client,
-    /// Most of the run's input. `whole_input` adds the next two fields, which `StartDeploy` cannot gain without breaking programs that use
-    /// the client library.
+    /// The run's input, except for `no_early_creates` and `import_existing_resources`, which `whole_input` adds. A new
+    /// field in `StartDeploy` would break programs that use the client library.
     pub input: StartDeploy,
-    /// See [`DeployRequest::no_early_creates`].
+    /// Whether new stacks create nothing before the stacks that they depend on have ended.
     pub no_early_creates: bool,
-    /// See [`DeployRequest::import_existing_resources`].
+    /// Whether a new resource with a fixed name and a `Retain` policy is imported if that name exists in AWS.
     import_existing_resources: bool,
     /// The app, or `None` if the run needs none, as for a saved plan or a rollback.
     pub app: Option<App>,
@@ -210,9 +210,11 @@ pub enum Upload {
 }
 
 impl Upload {
-    /// Uploads the assembly, and returns its S3 address. `only_plans` says that it is for a dry run. A denied upload is then tried again
-    /// below [`PLAN_UPLOAD_PREFIX`].
-    pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
+    /// Uploads the assembly, and returns its S3 address.
+    ///
+    /// A caller who may only plan is denied the usual upload. So if the upload is for a dry run, a denied upload is
+    /// tried again below [`PLAN_UPLOAD_PREFIX`].
+    pub async fn send(&self, client: &Client, is_dry_run: bool, terminal: &Terminal) -> Result<String> {
         terminal.status("uploading the cloud assembly");
         let meter = terminal.assembly_progress_callback();
         let upload_with_prefix = async |prefix: &str| match self {
@@ -220,7 +222,7 @@ impl Upload {
             Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &meter).await,
         };
         let address = match upload_with_prefix("").await {
-            Err(error) if only_plans && error.is(Code::AccessDenied) => {
+            Err(error) if is_dry_run && error.is(Code::AccessDenied) => {
                 upload_with_prefix(PLAN_UPLOAD_PREFIX).await?
             }
             other => other?,
@@ -243,10 +245,11 @@ impl StackSelection {
         let app = config.app()?;
         assembly_lock::remove_stale(&app.assembly);
 
-        // The sign-in comes first if there is no app to run (no `source`), or if it may prompt the user, because the
-        // app might do so at the same time. Otherwise it runs in parallel with the app, further below.
+        // The sign-in usually runs in parallel with the app, further below. It comes first if the assembly is already
+        // synthesized. It also comes first if it may prompt the user, because the app might prompt at the same time.
         let signed_in = OnceLock::new();
-        if app.source.is_none() || sign_in_may_prompt() {
+        let is_already_synthesized = app.source.is_none();
+        if is_already_synthesized || sign_in_may_prompt() {
             let client = sign_in(config.region.as_deref(), config).await;
             signed_in.get_or_init(|| client);
         }
@@ -282,7 +285,7 @@ impl StackSelection {
 
         let began = Instant::now();
         let selected = selection_request(&input, &client)?;
-        if app.source.is_none() && zip.is_none() {
+        if is_already_synthesized && zip.is_none() {
             // The user has given a synthesized folder, so there is no app that could bundle the assets that it lacks.
             unbundled::refuse(&app, &selected)?;
         }
@@ -317,8 +320,7 @@ impl StackSelection {
         client: &Client,
         terminal: &Terminal,
     ) -> Result<Vec<String>> {
-        // The outer error is about the assembly, and the inner one about the arguments.
-        let names = app.inspect(zip, |assembly, _| {
+        let inspected = app.inspect(zip, |assembly, _| {
             let names_and_patterns = if self.all {
                 paths_selected_by_all_flag(app, assembly, client, terminal)?
             } else {
@@ -326,10 +328,13 @@ impl StackSelection {
             };
             patterns::stacks_for_deploy_input(assembly, &names_and_patterns, &client.account)
         });
-        match names {
-            // Errors in the assembly are left for the run to report.
-            Err(_) if !self.all => Ok(app.stacks.clone()),
-            names => names?,
+        match inspected {
+            // The assembly was read. `names` is an error if the stack arguments are wrong.
+            Ok(names) => names,
+            // The assembly cannot be read, and `--all` needs it to list the stacks.
+            Err(error) if self.all => Err(error),
+            // The stack arguments are passed on as they are, and the run reports what is wrong with the assembly.
+            Err(_) => Ok(app.stacks.clone()),
         }
     }
 }
@@ -407,6 +412,8 @@ impl PlanArguments {
         Ok(input)
     }
 
+    /// Returns the alarms that roll the deploy back. Without the flag, this is `None`, and the stacks keep the alarms
+    /// of earlier deploys. The value `none` gives an empty list, which removes those alarms.
     fn rollback_triggers(&self) -> Result<Option<RollbackTriggers>> {
         let given_arns = &self.rollback_trigger_alarm_arns;
         let triggers = RollbackTriggers {
@@ -417,11 +424,14 @@ impl PlanArguments {
         Ok((!given_arns.is_empty()).then_some(triggers))
     }
 
-    /// Connects to the other accounts that the request's stacks or saved plan include, and fails if one cannot be reached.
+    /// Connects to the other accounts that the request's stacks or saved plan include.
+    ///
+    /// Fails if an account cannot be reached, with one exception: if no other account can be reached, and the request
+    /// can do without them, their stacks are left out.
     pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
         let needed_accounts = match &request.input.plan_id {
-            // The id of a plan for several accounts lists the saved plan of each. These already have their stacks, so
-            // no `runs` are needed. For the id of a single plan, `parse` returns `None`.
+            // The id of a plan for several accounts lists one saved plan for each account. Each saved plan already has
+            // its stacks, so `runs` stays empty. For the id of a plan in one account, `parse` returns `None`.
             Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
                 accounts: plans.into_iter().map(|plan| plan.account).collect(),
                 runs: Ok(Vec::new()),
@@ -432,13 +442,14 @@ impl PlanArguments {
         // `None` means that the request concerns only the caller's account.
         let Some(Accounts { accounts, runs, are_required }) = needed_accounts else { return Ok(()) };
         let role_path = self.role_path.as_deref().unwrap_or("/");
-        let only_plans = request.input.options.dry_run;
+        let is_dry_run = request.input.options.dry_run;
         let Connections { reached, denial } =
-            Installations::connect(&request.client, &accounts, role_path, only_plans).await?;
+            Installations::connect(&request.client, &accounts, role_path, is_dry_run).await?;
 
         if let Some(error) = denial {
-            // If none of the other accounts can be reached, each is probably deployed by a command of its own. They are left out, unless
-            // the user's selection needs one of their stacks (`are_required`).
+            // If none of the other accounts can be reached, each is probably deployed by a command of its own, with its
+            // own credentials. But the accounts are required if, for example, the user has named `Prod/Api`, and that
+            // stack is in another account.
             let may_leave_out = !are_required && reached.has_only_account_of(&request.client);
             if !may_leave_out {
                 return Err(error);
@@ -462,7 +473,7 @@ impl PlanArguments {
         if self.refuse_data_loss { OnDataLoss::Refuse } else { OnDataLoss::Allow }
     }
 
-    /// Returns the request for a plan that was made earlier.
+    /// Returns the request that deploys the saved plan `id`. Fails if an argument is given that the plan has decided.
     pub async fn request_of_plan(&self, id: String, config: &Config, terminal: &Terminal) -> Result<Request> {
         let mut input = StartDeploy {
             plan_id: Some(id),
@@ -592,11 +603,12 @@ impl Request {
         print::start(config, terminal, &self.client, Machine::Deploy, &json!(self.whole_input()));
     }
 
+    /// Whether the run waits for stacks that another run has locked (`--wait-in-line`), instead of failing.
     pub const fn waits_in_line(&self) -> bool {
         self.input.options.lock_timeout.lock_wait_seconds > 0
     }
 
-    /// Returns the input of a deploy: `self.input`, and the options that [`StartDeploy`] has no field for.
+    /// Returns the input of a deploy: `self.input` with `no_early_creates` and `import_existing_resources`.
     pub fn whole_input(&self) -> DeployRequest {
         DeployRequest { no_early_creates: self.no_early_creates, ..self.planned_input() }
     }
@@ -608,7 +620,7 @@ impl Request {
         DeployRequest { import_existing_resources, ..self.input.clone().into() }
     }
 
-    /// Uploads the app, unless that is done.
+    /// Uploads the assembly, puts its address into `input`, and unlocks its folder. A second call does nothing.
     pub async fn upload(&mut self, terminal: &Terminal) -> Result<()> {
         let Some(upload) = self.upload.take() else { return Ok(()) };
         self.input.assembly = Some(upload.send(&self.client, self.input.options.dry_run, terminal).await?);
@@ -627,8 +639,10 @@ impl Request {
         follow(&self.client, &execution, terminal).await
     }
 
-    /// Uploads the app, starts the deploy, and follows it to its end. Unlike `deploy_guarded`, it sends the request's
-    /// own input, which may name a saved plan. A deploy in several accounts needs the id of such a plan.
+    /// Uploads the app, starts the deploy, and follows it to its end.
+    ///
+    /// The run gets the request's own input, which may name a saved plan. A deploy in several accounts has to name a
+    /// saved plan. Without one, the method reports that there is nothing to deploy.
     pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
         if let Some(installations) = &self.installations {
             let Some(plans) = AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())? else {
@@ -643,8 +657,8 @@ impl Request {
         follow(&self.client, &execution, terminal).await
     }
 
-    /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) plus guards: conditions, such as an approval level,
-    /// under which the run refuses its own plan.
+    /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) with guards added. For example,
+    /// with the approval level `destructive` as a guard, the run fails before any change if its plan is destructive.
     pub async fn deploy_guarded(&mut self, mut input: DeployRequest, terminal: &Terminal) -> Result<Ended> {
         let mut ended = if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
             Box::pin(installations.deploy_guarded(&self.account_runs, &input, upload, terminal)).await?
@@ -661,7 +675,8 @@ impl Request {
     }
 }
 
-/// An older installed version warns that it does not know two of the guards. The user has not written them, so that is hidden.
+/// Removes the warnings of an older installation that does not know the input fields `keepOwners` and `stopToAsk`.
+/// `cdkdctl` adds these guards itself, so the user would be warned of fields that the user has never written.
 fn hide_warnings_about_unknown_guards(ended: &mut Ended) {
     ended.view.warnings.retain(|warning| !is_about_unknown_guard(warning));
     if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {

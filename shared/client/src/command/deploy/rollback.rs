@@ -3,7 +3,11 @@
 //! cdkd keeps the templates of earlier deploys, so a rollback is a deploy with `rollbackTo` in its input, and needs no source code. This
 //! file decides which deploy the user means, gets the rollback approved, and improves the hint if other stacks are in the way.
 //!
-//! `rollbackTo` is `previous`, which undoes the last deploy, or a run id or a commit. The suffix `~1` means the state just before that run.
+//! `rollbackTo` is `previous`, which undoes the last deploy, or a run id or a commit. The suffix `~1` means the state
+//! just before that run.
+//!
+//! Two types are called `NamedStacks` here. The one of `region_runs` fills the input of a run. The one of the core
+//! selects stacks in a search of the log of deploys.
 
 use std::path::Path;
 
@@ -122,6 +126,7 @@ impl Rollback {
         Box::pin(rollback.execute(Request::new(client.clone(), input), config, terminal)).await
     }
 
+    /// Returns the input of the run, from the flags and the named stacks.
     fn input(&self, named: region_runs::NamedStacks) -> Result<StartDeploy> {
         let app_name = match &self.app_name {
             Some(name) => Some(name.clone()),
@@ -153,11 +158,11 @@ impl Rollback {
         Ok(input)
     }
 
-    /// Completes the input if the user has named no stacks. There are two ways to find the deploy:
+    /// Decides which deploy is meant if the user has named no stacks. There are two ways to find the deploy:
     ///
     /// - Usually the run finds it, by the app name in the input. Without a name, it takes the caller's own last deploy.
-    /// - If there is an app whose name is missing or does not identify the deploy, this command looks the deploy up by
-    ///   the app's stacks, and puts its run id into `rollbackTo`.
+    /// - If there is an app, but no name that identifies its deploys, this command searches the log of deploys for the
+    ///   app's stacks. It puts the result into `rollbackTo`.
     async fn select_deploy_without_stack_names(
         &self,
         input: &mut StartDeploy,
@@ -168,9 +173,11 @@ impl Rollback {
         let is_app_or_context_chosen = config.names_app();
         let has_app = is_app_in_this_folder || is_app_or_context_chosen;
 
-        // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user
-        // has chosen the app or its context, or if a variable or a setting has chosen the region. Only `--region` on
-        // the command line (`region_on_command_line`) is meant to exclude the stacks in other regions.
+        // One app name may cover several deploys, such as those with `-c stage=dev` and `-c stage=prod`. So if the user
+        // has chosen the app or its context, only a synthesis shows which stacks are meant.
+        //
+        // The same holds for a region from a variable or a setting. The app may still have stacks in other regions, and
+        // only `--region` on the command line is meant to exclude them.
         let has_region_from_settings = config.region.is_some() && config.region_on_command_line().is_none();
         let is_app_name_insufficient =
             input.app_name.is_none() || has_region_from_settings || is_app_or_context_chosen;
@@ -180,6 +187,7 @@ impl Rollback {
         }
 
         input.region.clone_from(&config.region);
+        // The run is going to choose the last deploy by the app name alone, so check that choice against the app.
         if let Some(name) = &input.app_name
             && has_app
             && self.to.is_none()
@@ -189,8 +197,10 @@ impl Rollback {
         Ok(())
     }
 
-    /// Returns the value of `rollbackTo` for the app in this folder, when the app's name does not identify its deploys. They are then found
-    /// through the app's stacks.
+    /// Returns the value of `rollbackTo`, which it finds through the app's stacks instead of the app's name.
+    ///
+    /// Without `--to`, that is the state before the last deploy of these stacks. With `--to`, a commit is replaced by
+    /// its run, and the run has to include one of these stacks.
     async fn rollback_target_of_app(&self, deployed: Deployed<'_>) -> Result<String> {
         let Deployed { client, config, terminal } = deployed;
         let assembly = match deployed.app()? {
@@ -215,7 +225,6 @@ impl Rollback {
             .hint("use the credentials and the region with which the app was deployed"));
         }
         let named = region_runs::NamedStacks::from_keys(keys.keys());
-        // The searches in the history take the core's `NamedStacks`, which is another type than that of `region_runs`.
         let stacks = NamedStacks {
             patterns: named.stacks,
             region: named.region.as_deref().map(str::parse).transpose()?,
@@ -287,8 +296,8 @@ async fn check_last_deploy_is_of_app(app_name: &str, deployed: Deployed<'_>) -> 
     let app_stacks = deployed.keys_with_dependencies(&assembly, &(0..assembly.stacks.len()).collect());
 
     let region = config.region.as_deref().map(str::parse).transpose()?;
-    let before_last_deploy =
-        client.before_last_deploy_of_app(app_name, NamedStacks { patterns: Vec::new(), region }).await?;
+    let all_stacks_in_region = NamedStacks { patterns: Vec::new(), region };
+    let before_last_deploy = client.before_last_deploy_of_app(app_name, all_stacks_in_region).await?;
     if client.stacks_of_deploy(&before_last_deploy).await?.iter().any(|key| app_stacks.contains_key(key)) {
         return Ok(());
     }
@@ -302,8 +311,11 @@ async fn check_last_deploy_is_of_app(app_name: &str, deployed: Deployed<'_>) -> 
 }
 
 impl Rollback {
-    /// Improves the hint of a rollback that failed because the earlier version of a stack does not fit the other stacks. The usual hints of
-    /// these errors advise changing the app, which does not help here.
+    /// Improves the hint of a rollback that failed because the earlier version of a stack does not fit the other
+    /// stacks. The usual hints of these errors advise changing the app, which does not help here.
+    ///
+    /// For example, the last deploy added an export to `Db`, and an import of it to `Api`. A rollback of `Db` alone
+    /// would remove an export that is in use. The new hint is a command that rolls back both stacks.
     async fn with_rollback_hint(
         &self,
         error: Error,
@@ -314,16 +326,19 @@ impl Rollback {
         // The most stacks that a message lists.
         const MAX_NAMED_STACKS: usize = 5;
 
-        let mismatch_codes =
-            [Code::OutputNotFound, Code::ExportNotFound, Code::ExportNameTakenError, Code::ParameterNotFound];
-        let has_consumers = error.is(Code::StackHasActiveImportsError);
-        if !has_consumers && !mismatch_codes.into_iter().any(|code| error.is(code)) {
+        // The earlier template reads a value that is gone, or exports a name that another stack has taken since.
+        let is_template_outdated =
+            [Code::OutputNotFound, Code::ExportNotFound, Code::ExportNameTakenError, Code::ParameterNotFound]
+                .into_iter()
+                .any(|code| error.is(code));
+        let is_blocked_by_consumers = error.is(Code::StackHasActiveImportsError);
+        if !is_blocked_by_consumers && !is_template_outdated {
             return error;
         }
 
         // Suggest the rollback of more stacks only if it includes every stack that the error blames.
         if let Some(wider) = wider_rollback(client, input).await
-            && stacks_in_the_way(&error).all(|name| wider.added.iter().any(|key| key.stack.as_str() == name))
+            && blamed_stacks(&error).all(|name| wider.added.iter().any(|key| key.stack.as_str() == name))
         {
             let added: Vec<String> = wider.added.iter().map(|key| key.stack.to_string()).collect();
             let added = abridged(&added, MAX_NAMED_STACKS, ", ");
@@ -335,7 +350,7 @@ impl Rollback {
             );
 
             // If the error names no other stack, it is only a guess that the left-out stacks are the cause.
-            if stacks_in_the_way(&error).next().is_none() {
+            if blamed_stacks(&error).next().is_none() {
                 return error.hint(format!(
                     "a possible cause is that this rollback leaves out {added}, which changed too; \
                      {hint_to_roll_back_together}"
@@ -349,7 +364,7 @@ impl Rollback {
             return Error::from(Cause { message, ..Cause::clone(&error) }).hint(hint_to_roll_back_together);
         }
         // An error about stacks that still import a value keeps its own hint.
-        if has_consumers {
+        if is_blocked_by_consumers {
             return error;
         }
         error.hint(format!(
@@ -393,9 +408,10 @@ impl Rollback {
     }
 }
 
-/// Returns a rollback to the same deploy that also has the stacks that the user has left out, and that have changed
-/// since (`added`). Returns `None` if the user has named no stacks, if there is no such rollback, or if the search
-/// fails.
+/// Returns a rollback to the same deploy with more stacks. Its field `added` lists the stacks that the user has not
+/// named, but that have changed too.
+///
+/// Returns `None` if the user has named no stacks, if there is no such rollback, or if the search fails.
 async fn wider_rollback(client: &Client, input: &StartDeploy) -> Option<WiderRollback> {
     if input.stacks.is_empty() {
         return None;
@@ -407,8 +423,9 @@ async fn wider_rollback(client: &Client, input: &StartDeploy) -> Option<WiderRol
     client.wider_rollback(input.rollback_to.as_deref()?, named).await.ok()?
 }
 
-/// Returns the root stacks that an error blames: the one that lacks an output, or those that import what would be removed.
-fn stacks_in_the_way(error: &Error) -> impl Iterator<Item = &str> {
+/// Returns the root stacks that an error blames: a producer that lacks an output which the earlier template reads, or
+/// the consumers of an export that the rollback would remove.
+fn blamed_stacks(error: &Error) -> impl Iterator<Item = &str> {
     let details = &error.details;
     let producer = if details.contains_key("output") { details.get("stack") } else { None };
     let consumers =

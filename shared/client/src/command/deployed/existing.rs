@@ -27,19 +27,20 @@ pub enum StacksToSearch {
     OnRecord,
     /// Also the stacks that queued deploys (`--wait-in-line`) are going to create.
     AlsoAwaited,
-    /// Also the stacks whose record an earlier `release` has removed. They cause no error, and are returned in `missing` of
-    /// `Existing::Found`.
+    /// Also the stacks whose record an earlier `release` has removed, so that a failed release can be repeated. If the
+    /// result is `Existing::Found`, such a stack is listed in `missing`.
     AlsoReleased,
 }
 
 /// The result of resolving the arguments.
 pub enum Existing {
-    /// The arguments are taken as names in AWS, and are passed to the run. Either there is no app, or the app has none
-    /// of these names and all its own stacks are deployed.
+    /// The arguments are taken as names in AWS. Either there is no app, or the named stacks seem to have been removed
+    /// from the app: it knows none of the names, and all its own stacks are deployed.
     Named(NamedStacks),
-    /// The arguments are taken as names in AWS too, but the app might mean other stacks by them. It has failed to
-    /// synthesize, or it has none of these names and not all of its own stacks are known to be deployed. `destroy` is
-    /// then more careful.
+    /// The arguments are taken as names in AWS, but the user may mean other stacks, so `destroy` is more careful. For
+    /// example, `Api` is a deployed stack, but the user means the preview `Api-pr7`, whose construct path is `Api`.
+    ///
+    /// Either the app has failed to synthesize, or it knows none of the names and may have undeployed stacks.
     Guessed(NamedStacks),
     /// The app knows at least one of the names.
     Found {
@@ -53,17 +54,22 @@ pub enum Existing {
 }
 
 impl Existing {
-    /// Returns the runs that destroy the stacks. There is more than one only if a name exists in several regions, and
-    /// there is none if no selected stack of the app exists.
+    /// Returns the runs that destroy the stacks. That is usually one run, even for stacks in several regions.
+    ///
+    /// If the name of a selected stack also exists in another region, each run gets one region, so that it cannot hit
+    /// the wrong stack. If no selected stack of the app exists, there is no run.
     pub fn into_destroy_runs(self) -> Vec<NamedStacks> {
         let (stacks, on_record) = match self {
             Self::Named(named) | Self::Guessed(named) => return vec![named],
             Self::Found { stacks, on_record, .. } => (stacks, on_record),
         };
 
-        let is_ambiguous =
+        let has_namesake =
             |key: &RecordKey| on_record.iter().any(|other| other.stack == key.stack && other != key);
-        if stacks.is_empty() || stacks.keys().any(is_ambiguous) {
+        if stacks.is_empty() {
+            return Vec::new();
+        }
+        if stacks.keys().any(has_namesake) {
             return region_runs::split(stacks);
         }
         vec![NamedStacks::from_keys(stacks.keys())]
@@ -81,9 +87,9 @@ impl Deployed<'_> {
         let has_all_flag = false;
         match Box::pin(self.existing(has_all_flag, StacksToSearch::OnRecord)).await? {
             Existing::Named(named) | Existing::Guessed(named) => Ok(named),
-            // If all arguments are exact names, the missing stacks stay in the list, so that the command reports them
-            // as missing.
             Existing::Found { mut stacks, missing, on_record } => {
+                // A user who has typed `Api Web` has to learn that `Web` is not deployed. So with exact names, the
+                // missing stacks stay in the list, and the command reports them. With `'Dev/*'`, they are left out.
                 if self.config.stacks.iter().all(|word| is_exact_name(word)) {
                     stacks.extend(missing.into_iter().map(|key| (key, BTreeSet::new())));
                 }
@@ -129,8 +135,9 @@ impl Deployed<'_> {
             return Err(Box::pin(self.not_in_app_error(&assembly, word)).await);
         }
         if stacks.is_empty() {
-            // No word matches the app. If the app's own stacks are all deployed, the named stack has simply been removed from the app.
-            // Otherwise the app may be running with other stack names, as in a preview, and the name is only a guess.
+            // No word matches the app. If the app's own stacks are all deployed, the named stack has simply been
+            // removed from the app. Otherwise the app may have synthesized other stacks than it did for the deploy, for
+            // example because the variable that names a preview is not set.
             let named = self.as_names_in_aws(&not_in_app);
             let is_whole_app_deployed = Box::pin(self.is_whole_app_deployed(&assembly)).await;
             return Ok(if is_whole_app_deployed { Existing::Named(named) } else { Existing::Guessed(named) });
@@ -146,34 +153,34 @@ impl Deployed<'_> {
         self.warn_of_namesakes(&stacks, &on_record);
 
         let unlisted = stacks.keys().filter(|key| !on_record.contains(key) && !awaited.contains(key));
-        // A stack whose record is lost, or is stored under the key of an old version, is not listed but exists. Only the rest is missing.
+        // An unlisted stack still exists if it has only lost its record, or if its record is stored under the key of
+        // schema version 1. `without_any_record` leaves out such stacks.
         let mut missing = self.client.without_any_record(unlisted.cloned().collect()).await?;
         stacks.retain(|key, _| !missing.contains(key));
 
         // The words that the app does not know are looked up as stack names in AWS.
         for name in &not_in_app {
             let found = self.client.find_stack(name, self.config.region.as_deref()).await;
-            if found.as_ref().is_err_and(|error| error.is(Code::StackNotFound))
-                && let Some(key) = self.find_if_released(name, among).await?
-            {
+            let has_no_record = found.as_ref().is_err_and(|error| error.is(Code::StackNotFound));
+            if has_no_record && let Some(key) = self.find_if_released(name, among).await? {
                 missing.push(key);
                 continue;
             }
             match found {
-                // An unknown name is only a warning if another selected stack exists. Otherwise `key?` below fails.
-                Err(error) if error.is(Code::StackNotFound) && !stacks.is_empty() => {
-                    self.terminal.warn(&error.message);
+                Ok(key) => {
+                    // The app does not have this stack, so its dependencies are unknown.
+                    stacks.insert(key, BTreeSet::new());
                 }
-                key => {
-                    stacks.insert(key?, BTreeSet::new());
-                }
+                // An unknown name is only a warning if another selected stack exists.
+                Err(error) if has_no_record && !stacks.is_empty() => self.terminal.warn(&error.message),
+                Err(error) => return Err(error),
             }
         }
         Ok(Existing::Found { stacks, missing, on_record })
     }
 
-    /// Returns the error for a construct path or pattern that the app does not have. If a stack of that name is still deployed, the hint
-    /// names it.
+    /// Returns the error for a construct path or pattern that the app does not have. For example, `Dev/Api` has been
+    /// removed from the app. If `Dev-Api` is still deployed, the hint repeats the command with that name.
     async fn not_in_app_error(&self, assembly: &Assembly, word: &str) -> Error {
         let error = Error::from(stack_not_found(assembly, word));
         let name_in_aws = word.replace('/', "-");
@@ -193,7 +200,8 @@ impl Deployed<'_> {
         ))
     }
 
-    /// Whether all stacks that the app has in this account are deployed.
+    /// Whether all stacks that the app has in this account, and in the region of `--region`, are deployed. This is
+    /// false if the deployed stacks cannot be listed and `all_stacks_on_record` has no fallback.
     async fn is_whole_app_deployed(&self, assembly: &Assembly) -> bool {
         let app_stacks = self.keys_with_dependencies(assembly, &(0..assembly.stacks.len()).collect());
         let on_record = self.all_stacks_on_record(&app_stacks).await;
@@ -203,8 +211,8 @@ impl Deployed<'_> {
 
 /// Returns the stack arguments. As in the CDK CLI, none is needed if the app has exactly one stack outside of stages.
 ///
-/// `is_whole_stage` means that the user has given the assembly of a stage and no stack. `app.stacks` then lists the
-/// stacks of that stage, which the user has not named, so the function fails.
+/// If the user has given the assembly of a stage and no stack (`is_whole_stage`), the function fails. `app.stacks` then
+/// lists all stacks of that stage, although the user has named none of them.
 fn named_stacks_or_only_stack(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<String>> {
     if !app.stacks.is_empty() && !app.is_whole_stage {
         return Ok(app.stacks.clone());

@@ -58,8 +58,9 @@ struct Lookup {
 impl Deployed<'_> {
     /// Synthesizes the app to list its stacks.
     ///
-    /// If the app is missing (`AppNotFound`) or broken, the result is `Ok(Err(error))`, and the command may go on
-    /// without it. The outer error means that the arguments make no sense without the app.
+    /// - `Ok(Ok(…))` has the app and its stacks.
+    /// - `Ok(Err(error))` means that the app is missing (`AppNotFound`) or broken. The command may go on without it.
+    /// - `Err(error)` means that the app is missing or broken, and the arguments make no sense without it.
     pub fn app(&self) -> Result<Result<(App, Assembly)>> {
         let config = self.config;
         let listed = config.app().and_then(|mut app| {
@@ -69,8 +70,8 @@ impl Deployed<'_> {
         });
         let Err(error) = &listed else { return Ok(listed) };
 
-        // A user who has chosen an app or its context means the stacks of that app, so there is no fallback to names in AWS. The same holds
-        // for an exclusion such as `!Api`.
+        // A user who passes `--app` or `-c stage=dev` means the stacks of that app, so there is no fallback to names in
+        // AWS. An exclusion such as `!Api` needs the app too.
         let has_chosen_app = config.names_app();
         if has_chosen_app || config.stacks.iter().any(|word| patterns::is_exclusion(word)) {
             return Err(with_hint_to_use_names(error.clone()));
@@ -105,7 +106,8 @@ impl Deployed<'_> {
 
         let on_record = self.all_stacks_on_record(&in_app).await?;
         self.warn_of_namesakes(&in_app, &on_record);
-        // Patterns select only the deployed stacks, unless none of their matches is deployed.
+        // If `'Dev/*'` matches `Dev-Api` and `Dev-Web`, and only `Dev-Api` is deployed, only that stack is selected. If
+        // neither is deployed, both stay. The list must not become empty, because an empty list means all stacks.
         let are_all_patterns = words.iter().all(|word| is_pattern(word));
         let is_any_deployed = in_app.keys().any(|key| on_record.contains(key));
         if are_all_patterns && is_any_deployed {
@@ -137,8 +139,8 @@ impl Deployed<'_> {
 
     /// Treats words as stack names in AWS. A construct path such as `Dev/Api` becomes CDK's default name for it, `Dev-Api`.
     fn as_names_in_aws(&self, words: &[String]) -> NamedStacks {
-        // `region_on_command_line` is that of `--region` on the command line. A region from a variable or a setting locates the named stacks too, but
-        // does not limit a command for all stacks to that region.
+        // Without words, the command is for all stacks, and only `--region` on the command line limits it to one
+        // region. With words, a region from a variable or a setting also counts, and says where the named stacks are.
         let region = if words.is_empty() {
             self.config.region_on_command_line()
         } else {
@@ -152,8 +154,11 @@ impl Deployed<'_> {
 
     /// Looks words up in the app. Stacks in another account, or outside of `--region`, are left out with a warning.
     ///
-    /// Fails if that leaves nothing, neither a stack nor a word that the app does not know. Also fails if all stacks of
-    /// one word are left out, and one of them is in another account.
+    /// The lookup fails in two cases:
+    ///
+    /// - All stacks of one word are left out, and one of them is in another account. An example is `Prod/Api` with the
+    ///   credentials of the development account.
+    /// - The result would be empty: no stack is left, and there is no word that the app does not know.
     fn look_up(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Lookup> {
         for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
             let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
@@ -162,31 +167,31 @@ impl Deployed<'_> {
 
         let found = patterns::matches(assembly, words, wildcards)?;
         let in_app = self.keys_with_dependencies(assembly, &found.stacks);
-        let mut obstacles =
+        let mut unreachable_errors =
             patterns::stacks_at(assembly, &found.stacks).filter_map(|stack| self.reachable_key(stack).err());
         if in_app.is_empty() && found.unknown.is_empty() {
-            return Err(obstacles
+            return Err(unreachable_errors
                 .next()
                 .unwrap_or_else(|| stack_not_found(assembly, &words.join(" ")).into()));
         }
-        for obstacle in obstacles {
-            self.terminal.warn(&format!("{}, so it is left out", obstacle.message));
+        for error in unreachable_errors {
+            self.terminal.warn(&format!("{}, so it is left out", error.message));
         }
         Ok(Lookup { in_app, not_in_app: found.unknown })
     }
 
     /// Fails if none of the stacks is [reachable](Self::reachable_key), and at least one of them is in another account.
     fn refuse_stacks_of_other_account(&self, assembly: &Assembly, indices: &Indices) -> Result<()> {
-        let mut obstacles = Vec::new();
+        let mut unreachable_errors = Vec::new();
         for stack in patterns::stacks_at(assembly, indices) {
             match self.reachable_key(stack) {
                 Ok(_) => return Ok(()),
-                Err(obstacle) => obstacles.push(obstacle),
+                Err(error) => unreachable_errors.push(error),
             }
         }
 
         // Only another account is an error here, because `--region` may legitimately exclude some of the named stacks.
-        match obstacles.into_iter().find(|obstacle| obstacle.is(Code::WrongAccount)) {
+        match unreachable_errors.into_iter().find(|error| error.is(Code::WrongAccount)) {
             Some(error) => Err(error),
             None => Ok(()),
         }
@@ -240,8 +245,9 @@ impl Deployed<'_> {
 
     /// Lists all stacks that have a state record, selected or not.
     ///
-    /// If the caller may not list them, this returns the `selected` stacks as if they existed, and the run checks that.
-    /// Namesakes cannot be detected then, so the fallback applies only if all selected stacks are in one region.
+    /// A caller who may only start runs cannot list the stacks. The `selected` stacks are then returned as if they
+    /// existed, and the run checks that they do. Namesakes cannot be detected without the list. So this fallback
+    /// applies only if all selected stacks are in one region, which the input of the run can name.
     async fn all_stacks_on_record(&self, selected: &Dependencies) -> Result<BTreeSet<RecordKey>> {
         match self.client.stacks().await {
             Err(error)
@@ -270,7 +276,8 @@ impl Deployed<'_> {
         }
     }
 
-    /// Resolves the arguments of `adopt`. Returns the stacks grouped into one run per region, and their app if there is one.
+    /// Resolves the arguments of `adopt`. Returns the runs, each with stacks of one region, and the app if
+    /// there is one. Without an app, only exact stack names are accepted.
     pub async fn stacks_to_adopt(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
         let client = self.client;
         let words = &self.config.stacks;
@@ -290,7 +297,8 @@ impl Deployed<'_> {
             stacks.entry(RecordKey::parse(name, region)?).or_default();
         }
 
-        // A stack that is named has to exist, but an app may have others that were never deployed.
+        // A stack that is named exactly has to exist. But a pattern, or the whole app, may include stacks that were
+        // never deployed, neither by CloudFormation nor by cdkd. These stacks are skipped.
         let may_be_undeployed: Vec<RecordKey> =
             if are_exact_names { Vec::new() } else { stacks.keys().cloned().collect() };
         for key in may_be_undeployed {
@@ -329,7 +337,10 @@ fn namesakes<'k>(
         .filter(|other| !selected.contains_key(other) && selected.keys().any(|key| key.stack == other.stack))
 }
 
-/// Fails if the names have no common region, and would therefore also match stacks that are not selected.
+/// Returns `named`, unless its names would also match a stack that is not selected.
+///
+/// For example, `Api` in eu-west-1 and `Web` in us-east-1 are selected, so `named` has no region. If another `Api` is
+/// deployed in us-east-1, the name `Api` would match that stack too.
 fn refuse_namesakes(
     named: NamedStacks,
     selected: &Dependencies,

@@ -14,8 +14,11 @@ use super::{Deployed, STACKS_AT_A_TIME, StacksToSearch, is_exact_name};
 use crate::deploy::region_runs::NamedStacks;
 
 impl Deployed<'_> {
-    /// Finds the stacks by their default names. Returns `None` unless the deployed resources confirm each construct path, because the
-    /// command may destroy the stack.
+    /// Finds the stacks that the arguments mean. If all arguments are exact names, they are returned without a check.
+    ///
+    /// Otherwise each argument is looked up by its default name. The command may destroy the stack, so `Dev/Api` is
+    /// accepted only if `Dev-Api` has a resource such as `Dev/Api/Handler`. Returns `None` if that check or a lookup
+    /// fails, if an argument is a pattern, or if no stack is found.
     pub(super) async fn find_without_app(&self, among: StacksToSearch) -> Option<NamedStacks> {
         let words = &self.config.stacks;
         if !words.is_empty() && words.iter().all(|word| is_exact_name(word)) {
@@ -26,8 +29,10 @@ impl Deployed<'_> {
         for word in words {
             // A pattern is no valid name, and is refused here, because it could match the stacks of other apps.
             let name_in_aws: StackName = word.replace('/', "-").parse().ok()?;
+            let is_construct_path = word.contains('/');
             let found = self.resources_and_key(name_in_aws.as_str()).await;
-            if found.as_ref().is_err_and(|error| error.is(Code::StackNotFound))
+            let has_no_record = found.as_ref().is_err_and(|error| error.is(Code::StackNotFound));
+            if has_no_record
                 && let Some(key) = self.find_if_released(name_in_aws.as_str(), among).await.ok()?
             {
                 keys.insert(key);
@@ -35,14 +40,14 @@ impl Deployed<'_> {
             }
             let (resources, key) = match found {
                 // A missing stack is skipped, so that a destroy that failed half way can be repeated with the same paths.
-                Err(error) if error.is(Code::StackNotFound) && word.contains('/') => {
+                Err(error) if has_no_record && is_construct_path => {
                     self.terminal.announce(&format!("`{word}` is left out, because {}", error.message));
                     continue;
                 }
                 found => found.ok()?,
             };
 
-            if word.contains('/') && !have_stack_path(&resources, word) {
+            if is_construct_path && !has_resource_below(&resources, word) {
                 return None;
             }
             keys.insert(key);
@@ -50,17 +55,20 @@ impl Deployed<'_> {
         if keys.is_empty() { None } else { Some(NamedStacks::from_keys(&keys)) }
     }
 
-    /// Returns the first argument that may also be a construct path. The app could map it to a stack of another name,
-    /// such as `Api` to the preview `Api-pr7`. `destroy` asks this after a result of `Existing::Guessed`.
+    /// Returns the first argument that the user may have meant as a construct path. `destroy` asks this after a result
+    /// of `Existing::Guessed`.
     ///
-    /// An argument is ruled out only if no such stack is deployed, or if the stack's resources have construct paths that begin otherwise.
+    /// For example, the deployed stack `Api` has the resource `Api/Handler`, so `Api` is a construct path too. The app
+    /// could map that path to another stack, such as the preview `Api-pr7`. But `Api-pr7` has the same resource path,
+    /// so the argument `Api-pr7` can only be a stack name.
     pub async fn possible_construct_path(&self) -> Option<&str> {
         for name in &self.config.stacks {
             let may_be_path = match self.resources_and_key(&name.replace('/', "-")).await {
                 Ok((resources, _)) => {
-                    have_stack_path(&resources, name)
-                        || resources.iter().all(|resource| resource.path.is_none())
+                    let are_paths_unknown = resources.iter().all(|resource| resource.path.is_none());
+                    are_paths_unknown || has_resource_below(&resources, name)
                 }
+                // A stack that is not deployed cannot be hit by mistake. After any other error, the doubt remains.
                 Err(error) => !error.is(Code::StackNotFound),
             };
             if may_be_path {
@@ -77,9 +85,11 @@ impl Deployed<'_> {
         Ok((resources, key))
     }
 
-    /// Refuses a name that is also the construct path of a differently named stack. For example, `Api` may be the production stack, and
-    /// also the path of the preview `Api-pr7`. Only the app could tell which one is meant. The check applies only if the app is broken and
-    /// the command is confirmed in advance, as with `--yes`, because then nobody would read a warning.
+    /// Refuses a name that is also the construct path of a differently named stack. For example, `Api` may be the
+    /// production stack, and also the path of the preview `Api-pr7`. Only the app could tell which stack is meant.
+    ///
+    /// The check applies only if the app is broken, and the command is confirmed in advance, as with `--yes`. In that
+    /// case nobody would read a warning.
     pub(super) async fn refuse_paths_of_other_stacks(&self, app_error: &Error) -> Result<()> {
         let names: Vec<&String> = self.config.stacks.iter().filter(|word| is_exact_name(word)).collect();
         if names.is_empty() || app_error.is(Code::AppNotFound) || !self.config.is_confirmed_in_advance() {
@@ -100,7 +110,8 @@ impl Deployed<'_> {
 
         while let Some((resources, key)) = resources_by_stack.next().await {
             let is_other_stack = names.iter().all(|name| key.stack.as_str() != name.as_str());
-            if is_other_stack && let Some(name) = names.iter().find(|name| have_stack_path(&resources, name))
+            if is_other_stack
+                && let Some(name) = names.iter().find(|name| has_resource_below(&resources, name))
             {
                 let message = format!(
                     "the app failed to synthesize, and `{name}` is ambiguous: it is also the construct path of {key}"
@@ -115,8 +126,8 @@ impl Deployed<'_> {
     }
 }
 
-/// Whether these are the resources of a stack with this construct path.
-fn have_stack_path(resources: &[DeployedResource], path: &str) -> bool {
+/// Whether the construct path of any resource lies below `path`, as `Dev/Api/Handler` lies below `Dev/Api`.
+fn has_resource_below(resources: &[DeployedResource], path: &str) -> bool {
     let prefix = format!("{path}/");
     resources
         .iter()

@@ -1,6 +1,9 @@
 //! `runs`, `logs` and `timeline` show what *runs* have done. A run is an execution of one of cdkd's state machines, such as a deploy.
 //!
 //! The commands read from Step Functions, and from the documents that each run leaves in the runs bucket. They change nothing in AWS.
+//!
+//! In this file, a *plan* is a run of the state machine `cdkd-plan`. `cdkd-deploy` and `cdkd-destroy` have dry runs
+//! too, but these count as deploys and destroys, because only their input tells them from real runs.
 
 use std::path::PathBuf;
 
@@ -145,14 +148,16 @@ impl RunArgument {
         Ok(())
     }
 
-    /// Returns the ARN of the run that the argument selects. Without one, that is the latest run, which may be a plan only if `with_plans`.
+    /// Returns the ARN of the run that the argument selects. The argument is tried as an ARN, as the full name of a
+    /// run, and then as a stack or as the beginning of a run's name.
+    ///
+    /// Without an argument, this is the latest run. `with_plans` says whether that may be a plan.
     async fn find(&self, deployed: Deployed<'_>, with_plans: bool) -> Result<String> {
         let client = deployed.client;
         let Some(target) = &self.target else { return latest_run(client, with_plans).await };
         if target.starts_with("arn:") {
             return Ok(target.clone());
         }
-        // Try the argument as the full name of a run, and then as a prefix of a name or as a stack.
         for machine in Machine::ALL {
             let execution = client.execution(machine, target);
             if client.describe(&execution).await.is_ok() {
@@ -163,8 +168,9 @@ impl RunArgument {
         let recent_runs = newest_executions(client, MAX_RUNS).await?;
         let runs_with_prefix: Vec<&Execution> =
             recent_runs.iter().filter(|execution| execution.name().starts_with(target.as_str())).collect();
-        // A deployed stack wins over runs whose names begin with the stack's name.
-        if runs_with_prefix.is_empty() || client.find_stack(target, None).await.is_ok() {
+        // If `Api` is a deployed stack and a run is named `Api-hotfix`, the argument `Api` means the stack.
+        let means_stack = runs_with_prefix.is_empty() || client.find_stack(target, None).await.is_ok();
+        if means_stack {
             let filter = deployed.filter().await?;
             let last = last_run_of(client, &recent_runs, &filter).await?;
             return last.ok_or_else(|| {
@@ -215,11 +221,12 @@ async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) 
 async fn is_real_run_of_stack(client: &Client, run: &Execution, filter: &StackFilter) -> Result<bool> {
     // This is `None` if the run has not got as far as selecting its stacks.
     let selected = stacks_of_run(client, &folder_of(&run.arn)).await?;
-    let mut keys = Vec::new();
-    for stack in selected.iter().flatten() {
-        keys.push(RecordKey::new(stack.stack.clone(), stack.region.clone()));
-    }
-    if selected.is_some() && !keys.iter().any(|key| filter.matches(key)) {
+    let has_selected_stacks = selected.is_some();
+    let is_any_selected_stack_wanted = selected
+        .into_iter()
+        .flatten()
+        .any(|stack| filter.matches(&RecordKey::new(stack.stack, stack.region)));
+    if has_selected_stacks && !is_any_selected_stack_wanted {
         return Ok(false);
     }
 
@@ -228,16 +235,19 @@ async fn is_real_run_of_stack(client: &Client, run: &Execution, filter: &StackFi
         return Ok(false);
     }
 
+    if has_selected_stacks {
+        return Ok(true);
+    }
+
     // A run that has failed before it has selected its stacks has only the names in its input.
     let region = input["region"].as_str().unwrap_or(client.region.as_str());
     let is_wanted = |name: &Value| {
         RecordKey::parse(&show::plain(name).replace('/', "-"), region).is_ok_and(|key| filter.matches(&key))
     };
-    Ok(selected.is_some() || show::items(&input["stacks"]).any(is_wanted))
+    Ok(show::items(&input["stacks"]).any(is_wanted))
 }
 
-/// Whether the run belongs to the state machine `cdkd-plan`, which is what "a plan" means in this file. This is false
-/// for a dry run of `cdkd-deploy` or `cdkd-destroy`, which only its input tells from a real run.
+/// Whether the run belongs to the state machine `cdkd-plan`.
 fn is_of_plan_machine(execution: &Execution) -> bool {
     execution.arn.contains(":cdkd-plan:")
 }
@@ -259,6 +269,7 @@ pub struct Timeline {
 impl Timeline {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
+        // A plan changes no resources, so it has no timeline.
         let with_plans = false;
         let execution =
             self.positionals.find(Deployed { client: &client, config, terminal }, with_plans).await?;
