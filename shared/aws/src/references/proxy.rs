@@ -49,7 +49,7 @@ impl IdleProxy {
 enum RequestOutcome {
     /// CloudFormation has probably accepted it. The state of the stack will show the result.
     Sent,
-    /// CloudFormation has refused it, because an unadopted resource has begun to change in the meantime.
+    /// CloudFormation has refused it, because cdkd has begun to update an unadopted resource in the same stack.
     StackBusy,
 }
 
@@ -100,9 +100,10 @@ impl ProxyStack<'_> {
                 return Err(Error::new(Code::ServiceUnavailable, message));
             }
         };
-        // Such a stack only has a change set that was never executed. cdkd creates proxy stacks without change sets.
+        // A stack in `REVIEW_IN_PROGRESS` has only a change set that was never executed. cdkd creates proxy stacks
+        // without change sets, so the stack is somebody else's.
         if description["StackStatus"] == "REVIEW_IN_PROGRESS" {
-            return Err(not_a_proxy(key));
+            return Err(name_taken_error(key));
         }
 
         // Unadopted resources may have macros, and an update needs the template from before their expansion.
@@ -112,7 +113,7 @@ impl ProxyStack<'_> {
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
         // The template names the installation that owns the proxy stack by its state prefix.
         if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
-            return Err(not_a_proxy(key));
+            return Err(name_taken_error(key));
         }
         Ok(Some(IdleProxy {
             description,
@@ -130,18 +131,23 @@ impl ProxyStack<'_> {
     /// Applies `change` to the content of the proxy stack, which may create or delete the stack. Returns its outputs as
     /// `DescribeStacks` lists them, or `Null` if there is no stack or it has no outputs.
     ///
-    /// Fails with `StackHasActiveImportsError` if that changes or removes an export in use.
+    /// `change` is called several times, and must not change its own result any further.
+    ///
+    /// Fails with `StackHasActiveImportsError` if an export would change or go while a CloudFormation stack imports it.
     pub async fn change(&self, change: &dyn Fn(&Proxy) -> Proxy) -> Result<Value> {
         let Session { invocation, key, .. } = self.session;
 
-        // The first round sends the request. The next round applies `change` to the new content, and succeeds if that
-        // changes nothing any more. So a second application of `change` must have no further effect.
+        // Usually there are two rounds. The first sends the request. The second waits for CloudFormation, and finds
+        // that the stack has the wanted content.
+        //
+        // If an earlier create has left the stack in `ROLLBACK_COMPLETE`, an additional round deletes it first.
         let mut has_sent_change = false;
         loop {
             let existing_stack = self.read_when_idle().await?;
             let has_failed_to_create = existing_stack.as_ref().is_some_and(IdleProxy::has_failed_to_create);
             let current_content = match &existing_stack {
                 Some(proxy) if !has_failed_to_create => proxy.content.clone(),
+                // A stack that is missing or has failed to create has no exports or imports in effect.
                 _ => Proxy::default(),
             };
 
@@ -151,10 +157,10 @@ impl ProxyStack<'_> {
                 return Ok(unchanged_stack.description["Outputs"].take());
             }
 
-            // Fail if a stack imports an export that would change. After a failed update, this also finds a stack
-            // that has begun to import one in the meantime.
-            let importers =
-                invocation.cloudformation.importers(key, current_content.touched_by(&wanted_content)).await?;
+            // CloudFormation refuses to change an export that another stack imports. This check also runs after a
+            // failed update, whose cause may be a stack that has begun to import the export in the meantime.
+            let changed_exports = current_content.touched_by(&wanted_content);
+            let importers = invocation.cloudformation.importers(key, changed_exports).await?;
             proxy::refuse(key, &importers)?;
 
             // The content still differs although the change was sent, so CloudFormation has failed to make it.
@@ -168,13 +174,15 @@ impl ProxyStack<'_> {
                 return Err(error);
             }
 
-            if self.send_change(existing_stack.as_ref(), &wanted_content).await? == RequestOutcome::StackBusy
-            {
+            let outcome = self.send_change(existing_stack.as_ref(), &wanted_content).await?;
+            if outcome == RequestOutcome::StackBusy {
                 continue;
             }
 
-            // If this round has only deleted a stack that had failed to create, the create is still to be sent.
-            has_sent_change = !has_failed_to_create || self.read_when_idle().await?.is_some();
+            // For a stack that had failed to create, the request was a delete. If the stack is gone now, the next round
+            // creates it. If the stack is still there, the delete has failed, and the next round reports that.
+            let has_deleted_failed_stack = has_failed_to_create && self.read_when_idle().await?.is_none();
+            has_sent_change = !has_deleted_failed_stack;
         }
     }
 
@@ -201,8 +209,8 @@ impl ProxyStack<'_> {
         };
 
         let Err(failure) = request_result else { return Ok(RequestOutcome::Sent) };
-        // A stack with unadopted resources may be busy with a change of those, so the request has to be sent again. Any
-        // other stack is taken to be busy with an earlier try of this request.
+        // The stack may be busy with the update of an unadopted resource, and the request then has to be sent again.
+        // Without unadopted resources, a busy stack is taken to be working on an earlier try of this request.
         if !unadopted.is_empty() && failure.stack_message() == StackMessage::Busy {
             return Ok(RequestOutcome::StackBusy);
         }
@@ -226,7 +234,8 @@ impl ProxyStack<'_> {
     /// Returns the error for a change that CloudFormation has failed to make, with the reason from the stack events.
     async fn failed_change_error(&self) -> Error {
         let Session { invocation, key, .. } = self.session;
-        let reason = last_failure(&invocation.aws, &key.region, key.stack.as_str(), None).await;
+        let any_resource = None;
+        let reason = last_failure(&invocation.aws, &key.region, key.stack.as_str(), any_resource).await;
         let reason = reason.unwrap_or_else(|| "CloudFormation gives no reason".to_owned());
         let message = format!(
             "CloudFormation could not change the proxy stack of {key}, a small stack in which \
@@ -244,7 +253,7 @@ fn may_be_caused_by_retry(failure: &Failure) -> bool {
         || failure.stack_message() == StackMessage::NoUpdates
 }
 
-fn not_a_proxy(key: &RecordKey) -> Error {
+fn name_taken_error(key: &RecordKey) -> Error {
     let message = format!(
         "CloudFormation already has a stack {key}, so cdkd cannot share the exports and imports of your stack with CloudFormation. \
          For that, cdkd needs a small CloudFormation stack of the same name (a proxy stack)"

@@ -1,8 +1,9 @@
 //! Reads, writes and deletes [attribute stores](cdkd_core::secrets::attribute_store).
 //!
-//! A custom resource may return a secret as an attribute. That must not be in the state record, but the handler cannot be asked for it
-//! again. So cdkd *conceals* it: it puts the value into an attribute store, a secret in Secrets Manager that belongs to this one
-//! resource, and records a dynamic reference to it.
+//! A custom resource may return a secret as an attribute, such as a generated password. The password must not be in the
+//! state record, but later deploys need it, and the handler cannot be asked again. So cdkd *conceals* the value: it
+//! puts the value into an attribute store, and records a dynamic reference in its place. An attribute store is a secret
+//! in Secrets Manager that belongs to one resource.
 //!
 //! Source: AWS Secrets Manager API Reference, `CreateSecret`, `PutSecretValue` and `DeleteSecret`.
 
@@ -54,8 +55,10 @@ impl SecretReader {
         concealed
     }
 
-    /// Does the same as [`Self::conceal_data`] for attributes that have references instead of plaintexts, and resolves
-    /// these first. Returns `None` if one of the secrets cannot be read, or if `attributes` is not an object.
+    /// Does the same as [`Self::conceal_data`], for attributes whose secrets are references and not plaintexts. It
+    /// resolves the references first.
+    ///
+    /// Returns `None` if one of the secrets cannot be read, or if `attributes` is not an object.
     pub async fn conceal_attributes(
         &self,
         attributes: &Node,
@@ -65,47 +68,56 @@ impl SecretReader {
         if !self.try_read(attributes.secrets()).await? {
             return Ok(None);
         }
-        let data = self.json_with_plaintexts(attributes, &BTreeMap::new())?;
+        let no_pinned_versions = BTreeMap::new();
+        let data = self.json_with_plaintexts(attributes, &no_pinned_versions)?;
         Ok(self.conceal_data(data, flow, response).await?.as_object().cloned())
     }
 
-    /// Reads the *probed* attributes of an adopted resource: those that CloudFormation has written to a temporary secret for cdkd. Moves
-    /// those that must not be recorded to the store with the name `store`, and returns the attributes to record.
+    /// Returns the attributes to record for an adopted resource, after moving the secret ones to the store `store`.
+    ///
+    /// Only CloudFormation knows what the handler of an adopted custom resource has returned. So cdkd lets
+    /// CloudFormation write these *probed* attributes to a temporary secret, and reads them from there.
     pub async fn conceal_probes(
         &self,
         probed: &ProbedResource<'_>,
         store: &str,
     ) -> Result<Map<String, Value>> {
         let secret = SecretVersion::current(self.region.clone(), probed.secret);
-        // The cache is bypassed, because each update of a resource that stays in CloudFormation gives the secret a new value.
-        // `|_| false` rejects any cached value.
-        let fetched = self.whole_secret(&secret, probed.secret, |_| false).await?;
+        // Each update of a resource that stays in CloudFormation gives the secret a new value. So a cached value may be
+        // out of date.
+        let accepts_cached = |_: &str| false;
+        let fetched = self.whole_secret(&secret, probed.secret, accepts_cached).await?;
         self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
     }
 
-    /// Resolves the references in a text. Each must refer to a value in an attribute store that was concealed only as a precaution, and
-    /// is not known to be a credential. Any other secret is an error.
+    /// Resolves the references in a text, and returns it as an ordinary string.
+    ///
+    /// An attribute store also has values that cdkd has concealed only as a precaution, and that are not known to be
+    /// credentials. Only such values may be revealed. A reference to any other secret is an error.
     pub async fn reveal_non_credentials(&self, text: &Text) -> Result<String> {
         if let Some(secret) = text.secrets().find(|secret| !is_kept_on_suspicion(secret)) {
             return Err(super::masked_value_error(secret));
         }
         self.read_secrets(text.secrets()).await?;
-        self.text_with_plaintexts(text, &BTreeMap::new())
+        let no_pinned_versions = BTreeMap::new();
+        self.text_with_plaintexts(text, &no_pinned_versions)
     }
 
     /// Resolves the references in a text, and returns the result in Base64. This is the value of an `Fn::Base64` of concealed attributes.
-    pub(super) async fn encode(&self, text: &Text) -> Result<Fetched> {
+    pub(super) async fn resolve_to_base64(&self, text: &Text) -> Result<Fetched> {
         // `read_secrets` calls this function in turn, and a recursive future has to be boxed.
         let reading: Pending<'_, _> = Box::pin(self.read_secrets(text.secrets().collect::<Vec<_>>()));
         reading.await?;
 
-        let resolved_text = Plaintext::new(self.text_with_plaintexts(text, &BTreeMap::new())?);
+        let no_pinned_versions = BTreeMap::new();
+        let resolved_text = Plaintext::new(self.text_with_plaintexts(text, &no_pinned_versions)?);
         Ok(Fetched { plain: Plaintext::new(STANDARD.encode(resolved_text.reveal())), version: None })
     }
 
-    /// Applies `edit` to a store, which is created if it does not exist, and returns the result of the last
-    /// application. `edit` runs first on an empty store. If it adds nothing there, no request is sent. Otherwise it
-    /// runs again on the actual content, once for each try of the write.
+    /// Applies `edit` to a store, and creates the store if it does not exist.
+    ///
+    /// `edit` first runs on an empty store as a trial. If it adds nothing, no request is sent. Otherwise it runs again
+    /// on the actual content, once for each try of the write. The result is that of the last call of `edit`.
     async fn edit_store<T>(&self, name: &str, edit: impl Fn(&mut AttributeStore) -> T) -> Result<T> {
         // Most resources have nothing to store, and this trial spares them the read of the secret.
         let mut store = AttributeStore::new(name, "");
@@ -140,7 +152,9 @@ impl SecretReader {
         edit: impl Fn(&mut AttributeStore) -> T,
     ) -> Result<T, Failure> {
         let client = SecretsManager::new(&self.aws.config, &self.region);
-        let stored_secret = match client.value(name, None, None).await {
+        // Without a stage or a version, Secrets Manager returns the current value.
+        let (stage, version) = (None, None);
+        let stored_secret = match client.value(name, stage, version).await {
             Ok(stored_secret) => Some(stored_secret),
             Err(failure) if failure.code == NOT_FOUND_CODE => None,
             Err(failure) => return Err(failure),
@@ -164,8 +178,9 @@ impl SecretReader {
                 "Attributes of a resource. cdkd deletes this secret together with that resource.";
             ("CreateSecret", json!({ "Name": name, "Description": description }))
         };
-        // The token becomes the id of the new version. It is derived from the previous version, so a repeated request is harmless, and of
-        // two concurrent writes only one succeeds.
+        // The `ClientRequestToken` becomes the id of the new version. It is derived from the version that was read, so
+        // two writers that have read the same version send the same token. Secrets Manager accepts a token again only
+        // with the same content. So a repeated request is harmless, and a concurrent write fails and is tried again.
         let new_version_id =
             Digest::compute(previous_version.as_deref().unwrap_or(name).as_bytes()).to_string();
         input["ClientRequestToken"] = json!(new_version_id);

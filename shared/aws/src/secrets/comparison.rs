@@ -17,11 +17,14 @@ use super::plaintext::{Plaintext, wipe};
 use super::{RequestedSecret, SecretReader};
 
 impl SecretReader {
-    /// Returns for each value whether the desired text changes it, once the secrets in the recorded and the desired text are resolved.
+    /// Returns for each value whether the desired text changes it, once the secrets in the recorded and the desired
+    /// text are resolved. The answer is `Unknown` if a secret of the desired text cannot be read.
     ///
-    /// `model` has the resource's current properties in AWS, which may contain plaintexts. They take precedence over the record, because
-    /// a secret may have been rotated since the last deploy. `properties` are the desired ones. They serve to find the value in `model`,
-    /// where AWS may have reordered a list.
+    /// - `model` has the resource's current properties in AWS, which may contain plaintexts. A value in `model` takes
+    ///   precedence over the record. For example, after a rotation the recorded reference resolves to the new password,
+    ///   although the resource still has the old password.
+    /// - `properties` are the desired properties. They help to find the value in `model`, where AWS may have reordered
+    ///   a list.
     ///
     /// Fails only with a retryable error.
     pub async fn compare(
@@ -39,7 +42,8 @@ impl SecretReader {
 
             let resolved_record = self.live_form(&value.recorded).await?;
 
-            // If the record has a masked form of the desired value, the two are taken to be equal.
+            // The record may have `user:***@host`, where the mask does not say which secret it hides. If the desired
+            // value looks the same once its secrets are masked, the two are taken to be equal.
             let recorded = if self.is_masked_form(&value.recorded, &desired) {
                 Some(&desired)
             } else {
@@ -52,23 +56,27 @@ impl SecretReader {
         Ok(comparisons)
     }
 
-    /// Returns the texts whose values in AWS differ from the current values of their secrets. The caller must have read
-    /// the secrets, for example with `try_read`. A text with a secret that has not been read is skipped.
+    /// Returns the texts whose values in AWS differ from the current values of their secrets. For example, a secret has
+    /// been rotated, and an environment variable of a function still has the old password.
+    ///
+    /// The caller must have read the secrets, such as with `try_read`. A text with an unread secret is skipped.
     pub fn outdated_texts(
         &self,
         comparison: &SecretComparison<'_>,
         texts: &[&SecretText],
     ) -> Vec<OutdatedText> {
-        let mut values = Vec::new();
+        // `CurrentText` only borrows its value. So this list owns the resolved texts, and wipes them at the end.
+        let mut resolved_texts = Vec::new();
+        let no_pinned_versions = BTreeMap::new();
         for source in texts {
-            if let Ok(value) = self.text_with_plaintexts(&source.text, &BTreeMap::new()) {
-                values.push((*source, Plaintext::new(value)));
+            if let Ok(value) = self.text_with_plaintexts(&source.text, &no_pinned_versions) {
+                resolved_texts.push((*source, Plaintext::new(value)));
             }
         }
 
         let by_reference = self.by_reference.borrow();
         let mut current = Vec::new();
-        for (source, value) in &values {
+        for (source, value) in &resolved_texts {
             let mut secrets = Vec::new();
             for secret in source.text.secrets() {
                 if let Some(fetched) = by_reference.get(&RequestedSecret::without_version(secret)) {
@@ -86,15 +94,17 @@ impl SecretReader {
         if !self.try_read(text.secrets()).await? {
             return Ok(None);
         }
-        Ok(Some(Plaintext::new(self.text_with_plaintexts(text, &BTreeMap::new())?)))
+        let no_pinned_versions = BTreeMap::new();
+        Ok(Some(Plaintext::new(self.text_with_plaintexts(text, &no_pinned_versions)?)))
     }
 
     /// Whether `recorded` is what `value` looks like once its secrets are masked, such as `user:***@host`. A mask without any other text
     /// never matches, because it could stand for any secret.
     fn is_masked_form(&self, recorded: &Text, value: &Plaintext) -> bool {
         let stored = recorded.stored().unwrap_or_default();
-        // The record cannot match if it has no `***` that hides an unknown secret, or has no text beside the secrets.
-        if !has_bare_mask(recorded) || !Pattern::new(&stored).has_text() {
+        let hides_unknown_secret = has_bare_mask(recorded);
+        // `has_text` says whether there is anything beside the secrets, such as `user:` and `@host`.
+        if !hides_unknown_secret || !Pattern::new(&stored).has_text() {
             return false;
         }
         let redacted_value = self.redact(|redactor| redactor.text(value.reveal()));

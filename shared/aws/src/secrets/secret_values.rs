@@ -50,10 +50,10 @@ struct ReferenceTarget {
 }
 
 /// A secret whose history has been read.
-struct ReadSecret<'s> {
+struct SecretWithHistory<'s> {
     secret: &'s Secret,
     json_key: Option<String>,
-    /// The entry in the cache of `SecretValues`, which `read_one` has filled.
+    /// The entry in the cache of `SecretValues`, which `read_secret` has filled.
     history: Rc<OnceCell<History>>,
 }
 
@@ -88,8 +88,9 @@ impl History {
         searched
     }
 
-    /// If the reference `secret` names one field of a JSON secret, returns the other fields of each version, which are
-    /// searched for too.
+    /// If the reference `secret` names one field of a JSON secret, returns the fields of each version that may be
+    /// secrets too. For example, a template may use only `password`, and the `apiKey` of the same secret may still have
+    /// leaked. The result can include the named field, which `add_distinct_fields` then skips.
     fn other_fields(&self, secret: &Secret) -> Vec<SearchedValue> {
         let mut fields = Vec::new();
         for value in &self.values {
@@ -113,7 +114,7 @@ struct VersionValue {
 struct SearchedValue {
     secret: Secret,
     plain: Zeroizing<String>,
-    /// Whether the secret still has this value. That is unknown for a secret that AWS has generated.
+    /// Whether the value is from the newest version of the secret. That is unknown for a secret that AWS has generated.
     is_newest: Option<bool>,
 }
 
@@ -127,9 +128,9 @@ pub struct SecretValues {
 /// Secrets with all of their values, ready to be searched for.
 pub struct SearchedSecrets {
     pub redactor: Redactor,
-    /// The secrets of which no value can be read any more.
+    /// The secrets of which no value can be read any more, for example because they have been deleted.
     pub lost: BTreeSet<Secret>,
-    /// The versions whose values are searched for.
+    /// The versions whose values are searched for. With them, `has_new_version` can later detect a rotation.
     pub versions: Vec<SecretVersions>,
     /// For each value, in the order in which the redactor knows them, whether the secret still has it.
     newest: Vec<Option<bool>>,
@@ -158,7 +159,7 @@ impl SecretValues {
         region: &Region,
         generated: &[(Secret, Zeroizing<String>)],
     ) -> Result<SearchedSecrets> {
-        let reads = secrets.iter().map(|secret| self.read_one(secret, region));
+        let reads = secrets.iter().map(|secret| self.read_secret(secret, region));
         let read_secrets = try_concurrently(CONCURRENT_READS, reads).await?;
 
         let mut searched: Vec<SearchedValue> = Vec::new();
@@ -169,8 +170,9 @@ impl SecretValues {
             let secret = read.secret;
             let Some(history) = read.history.get() else { continue };
             if !history.is_secret {
-                // An ordinary parameter has no versions to search for.
-                versions.insert(SecretVersions::new(secret, region, None));
+                // The values of a parameter that is not a `SecureString` are not searched for.
+                let no_searched_versions = None;
+                versions.insert(SecretVersions::new(secret, region, no_searched_versions));
                 continue;
             }
             let version_ids = history.values.iter().map(|value| value.version.clone()).collect();
@@ -197,11 +199,17 @@ impl SecretValues {
     }
 
     /// Reads the history of a secret, unless it is cached. Returns `None` if the secret is not to be searched for.
-    async fn read_one<'s>(&self, secret: &'s Secret, region: &Region) -> Result<Option<ReadSecret<'s>>> {
-        let Some(ReferenceTarget { location, json_key }) = locate(secret, region)? else { return Ok(None) };
+    async fn read_secret<'s>(
+        &self,
+        secret: &'s Secret,
+        region: &Region,
+    ) -> Result<Option<SecretWithHistory<'s>>> {
+        let Some(ReferenceTarget { location, json_key }) = reference_target(secret, region)? else {
+            return Ok(None);
+        };
         let history = Rc::clone(self.histories.borrow_mut().entry(location.clone()).or_default());
         history.get_or_try_init(|| self.read_history(&location, &secret.token)).await?;
-        Ok(Some(ReadSecret { secret, json_key, history }))
+        Ok(Some(SecretWithHistory { secret, json_key, history }))
     }
 
     /// Answers the lookups of `{{resolve:ssm:…}}` references that the evaluation of a template has asked for. This
@@ -225,7 +233,7 @@ impl SecretValues {
 
     /// Returns the current value of a parameter whose history has been read. The value of a `SecureString` is withheld.
     fn current_value(&self, parameter: &Secret, region: &Region) -> Option<LookupResult> {
-        let Ok(Some(target)) = locate(parameter, region) else { return None };
+        let Ok(Some(target)) = reference_target(parameter, region) else { return None };
         let histories = self.histories.borrow();
         let history = histories.get(&target.location)?.get()?;
         let newest = history.values.iter().find(|value| value.is_newest)?;
@@ -243,7 +251,9 @@ impl SecretValues {
         let Some(versions) = &searched_versions.versions else { return false };
         let secret = searched_versions.secret();
         let Ok(region) = searched_versions.region.parse::<Region>() else { return true };
-        let Ok(Some(ReferenceTarget { location, .. })) = locate(&secret, &region) else { return true };
+        let Ok(Some(ReferenceTarget { location, .. })) = reference_target(&secret, &region) else {
+            return true;
+        };
 
         let current_versions = if location.is_parameter {
             let client = ParameterStore::new(&self.aws.config, &location.region);
@@ -280,7 +290,8 @@ impl SecretValues {
             let is_newest = version.is_current();
             let id = version.version_id;
             async move {
-                match client.value(&location.id, None, Some(&id)).await {
+                let stage = None;
+                match client.value(&location.id, stage, Some(&id)).await {
                     Ok(response) => {
                         let plain = Plaintext::new(response.secret_string.unwrap_or_default());
                         Ok(Some(VersionValue { version: id, plain, is_newest }))
@@ -300,6 +311,7 @@ impl SecretValues {
         let mut history = History { values: Vec::new(), is_secret: false };
         let input = serde_json::json!({ "Name": location.id, "WithDecryption": true });
         for parameter in client.list("GetParameterHistory", input).await? {
+            // If any version was a `SecureString`, the values of all versions count as secrets.
             history.is_secret |= parameter.is_secret();
             let plain = Plaintext::new(parameter.value);
             history.values.push(VersionValue {
@@ -318,7 +330,8 @@ impl SecretValues {
 
 /// Adds the fields whose values are not searched for yet.
 fn add_distinct_fields(searched: &mut Vec<SearchedValue>, mut fields: Vec<SearchedValue>) {
-    // Current values come first, so that a field which a rotation has left unchanged is reported as current.
+    // A rotation may change `password` and leave `apiKey` as it is, so that `apiKey` is in an old version and in the
+    // newest. Only the first occurrence is added. The fields of the newest version come first, so it counts as current.
     fields.sort_by_key(|field| field.is_newest != Some(true));
     for field in fields {
         if searched.iter().all(|value| value.plain != field.plain) {
@@ -334,23 +347,23 @@ fn is_missing(failure: &Failure) -> bool {
 }
 
 /// Returns what the reference of a secret points to. Returns `None` if it has no valid reference, or is not to be searched for.
-fn locate(secret: &Secret, region: &Region) -> Result<Option<ReferenceTarget>> {
+fn reference_target(secret: &Secret, region: &Region) -> Result<Option<ReferenceTarget>> {
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first() else { return Ok(None) };
     // A `minted` secret was generated by a resource, and has no location.
     if secret.minted.is_some() {
         return Ok(None);
     }
-    // A *kept* value is in an attribute store, the secret in which cdkd keeps attributes of a custom resource. One
-    // that is not known to be a credential is skipped: it may be harmless, and the handler may return it again.
+    // cdkd keeps attributes of a custom resource in a secret of its own, the *attribute store*. Some of them are there
+    // only as a precaution, and may be harmless. Only the attributes that are known to be credentials are searched for.
     if attribute_store::is_in_attribute_store(secret) && !attribute_store::is_kept_credential(secret) {
         return Ok(None);
     }
 
     // Text that does not have the form of a reference was never resolved.
     let Ok(reference) = reference::parse(token) else { return Ok(None) };
-    // A plan may have a reference whose secret name is `(known after …)`. That was never resolved either, and AWS
-    // would refuse the name.
+    // A plan may have `{{resolve:secretsmanager:(known after …)}}` for a secret that does not exist yet. Such a
+    // reference was never resolved either, and AWS would refuse the name.
     let (Reference::SecretsManager { id: name, .. } | Reference::Parameter { name, .. }) = &reference;
     if !name.trim().chars().all(is_allowed_in_name) {
         return Ok(None);

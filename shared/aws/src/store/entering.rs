@@ -3,8 +3,10 @@
 //! steps.
 //!
 //! The invocation checks that its run has the lock. It then writes a *fence*: a journal entry that says until when the
-//! invocation may work. It waits for the fences of earlier invocations to end, and reads the state records. The
-//! session begins its regular renewals of the fence only afterwards, so each access to the records has a time limit.
+//! invocation may work. It waits for the fences of earlier invocations to end, and reads the state records.
+//!
+//! The session renews the fence in the background, but only after it has entered the stack. Until then, a slow request
+//! to S3 could outlast the fence. So each read and write of the records in this module has a time limit.
 
 use std::cell::Cell;
 
@@ -43,9 +45,11 @@ pub(super) async fn enter(
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
-/// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.was_already_locked`) or a
-/// journal already, an earlier invocation may still have a write of the records under way. The records are then
-/// rewritten, so that this write fails.
+/// Enters a stack for the first time after the run has `taken` its lock.
+///
+/// The stack may have had a lock (`taken.was_already_locked`) or a journal already, for example because an earlier run
+/// was aborted. An invocation of that run may still be writing the records. So the records are rewritten: they get new
+/// `ETag`s, and the late write fails, because it is conditional on the old `ETag`s.
 pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Taken) -> Result<EnteredStack> {
     let journal_hint = None;
     let effects = EnteringEffects::new(invocation, lease, Mode::TakeOver, journal_hint);
@@ -59,8 +63,10 @@ enum Mode {
     /// A slow read of the records is given up when the fence is due for renewal. The session repeats the read later,
     /// while it renews the fence.
     Enter,
-    /// The records may be read and written until the fence ends. The read fails if somebody has deleted or overwritten
-    /// a record, because a rewrite would make the wrong content look like the version that cdkd wrote last.
+    /// The records may be read and written until the fence ends.
+    ///
+    /// The read fails if somebody has deleted or overwritten a record, for example with an old copy of `state.json`.
+    /// Otherwise the rewrite would make that copy look like the version that cdkd wrote last.
     TakeOver,
 }
 
@@ -73,7 +79,8 @@ struct EnteringEffects<'a> {
     journal_hint: Cell<Option<u64>>,
     /// The deadline of the last fence that this invocation has written.
     fence_end: Cell<Timestamp>,
-    /// The records, once they have been read, and the id of the stack.
+    /// The records, once they have been read, and the `AWS::StackId` of the stack. This is an async mutex and not a
+    /// `RefCell`, because `rewrite_records` holds it while it waits for S3.
     records: Mutex<Option<(StackRecordStore, String)>>,
 }
 
@@ -119,7 +126,7 @@ impl<'a> EnteringEffects<'a> {
         let mut records_guard = self.records.lock().await;
         let (records, stack_id) = records_guard.as_mut().ok_or_else(|| unknown(&Effect::RewriteRecords))?;
         // An earlier run may have died before it wrote any record, so that its resources are only in the journal. This
-        // write then creates the record, which has to be marked as cdkd's and not as that of another tool.
+        // write then creates the record. Without a `deploy` section, the record would look like that of another tool.
         note_first_deploy(records, stack_id);
         self.within_time_limit(Box::pin(records.rewrite())).await
     }
@@ -145,6 +152,7 @@ impl EffectHandler for EnteringEffects<'_> {
                 }
                 Effect::ReadRecords(journal) => {
                     let records = self.read_records(&journal.changes).await?;
+                    // If an earlier invocation has written an `AWS::StackId` to the journal, the stack keeps that id.
                     let stack_id = journal.stack_id.unwrap_or_else(|| self.lease.stack_id.clone());
                     *self.records.lock().await = Some((records, stack_id));
                     Ok(Reply::Done)
