@@ -29,19 +29,21 @@ struct RecordEtags {
 
 /// The records of a stack and its nested stacks while a run works on them.
 ///
-/// It dereferences to the core's `StackRecords`. Callers change its field `record`, which has the resources of all
-/// nested stacks too, and then call [`Self::save`].
+/// S3 has one record for each stack and nested stack. Callers work on a single *merged* record instead, which has the
+/// resources of all of them. It is the field `record` of the core's `StackRecords`, to which this type dereferences.
+/// Callers change that field, and [`Self::save`] splits it into the stored records again.
 pub struct StackRecordStore {
     invocation: Invocation,
     records: stack_records::StackRecords,
     etags_by_path: BTreeMap<StackPath, RecordEtags>,
-    /// The paths of the records that were deleted here.
+    /// The paths of the records that this store has deleted. `update_export_index` has to report them to the index.
     deleted_paths: BTreeSet<StackPath>,
     /// Whether the history says that the last deploy has failed. Only `open_checked` finds that out, in the run's first
     /// invocation on the stack. After `open`, this is always `false`.
     pub has_failed_deploy: bool,
-    /// Whether somebody else may have overwritten or deleted one of the records. `open` leaves the check to its caller,
-    /// as in `Session::record`. After `open_checked`, this is `false`.
+    /// Whether the records look as if somebody had overwritten one, or had deleted that of a nested stack. After
+    /// `open`, the caller has to check that suspicion, as `Session::record` does. `open_checked` has checked it
+    /// already, and sets this to `false`.
     pub(super) is_doubtful: bool,
 }
 
@@ -82,10 +84,11 @@ impl StackRecordStore {
         let (tree, traces) =
             futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
         lost_records.refuse_if_doubtful_and_lost(key, &tree, Some(&traces)).await?;
-        // *Traces* are the revisions and history entries of earlier deploys. If the stack has some, and its record is
-        // missing but not lost, the npm tool `cdkd` may have destroyed the stack.
-        let has_only_traces = tree.root().is_none() && traces.contradict(None);
-        if has_only_traces {
+        // *Traces* are the revisions and history entries of earlier deploys. If the npm tool `cdkd` destroys a stack,
+        // it deletes the record, but the traces remain. `note_removal_by_tool` checks for that case, and keeps later
+        // runs from taking the record for lost.
+        let has_traces_but_no_record = tree.root().is_none() && traces.contradict(tree.root());
+        if has_traces_but_no_record {
             Box::pin(lost_records.note_removal_by_tool(key)).await?;
         }
 
@@ -121,12 +124,13 @@ impl StackRecordStore {
         }
     }
 
-    /// Returns the record of the root, which also has the resource states of all nested stacks.
+    /// Returns the merged record, which has the resource states of the root and of all nested stacks.
     pub fn into_record(self) -> Record {
         self.records.record
     }
 
-    /// Writes the records that differ from what is stored. Returns whether there were any.
+    /// Writes the records that have changed, and deletes those of deleted nested stacks. Returns whether it has written
+    /// or deleted anything.
     ///
     /// Fails with `StateConflict` if another writer was faster.
     pub fn save(&mut self) -> Pending<'_, Result<bool>> {
@@ -137,21 +141,21 @@ impl StackRecordStore {
         })
     }
 
-    /// Writes all stored records, even if they say the same. They get new `ETag`s, so a write that an earlier
-    /// owner of the lock still has on its way fails.
+    /// Does the same as `save`, but also writes the records that have not changed. An earlier owner of the lock may
+    /// still have a write under way. That write then fails, because the records have new `ETag`s.
     pub async fn rewrite(&mut self) -> Result<()> {
         let rewrite_all = true;
         let writes = self.records.writes(rewrite_all);
         self.carry_out(writes).await.map(drop)
     }
 
-    /// Deletes the records, if there are any. They have to be empty.
+    /// Deletes the stored records of a stack that has no resources left. The record of the root is deleted last.
     pub async fn delete(&mut self) -> Result<()> {
         let writes = self.records.deletes();
         self.carry_out(writes).await.map(drop)
     }
 
-    /// Writes or deletes records in the given order. Returns whether there were any.
+    /// Writes or deletes records in the given order. Returns whether `writes` had any entry.
     async fn carry_out(&mut self, writes: Vec<Write>) -> Result<bool> {
         let has_writes = !writes.is_empty();
         for Write { path, record } in writes {
@@ -163,7 +167,8 @@ impl StackRecordStore {
             };
             self.records.note_written(&path, written);
         }
-        // Forget the nested stacks that are no longer part of the tree.
+        // A nested stack that was deleted or retained is no longer listed by its parent. It is dropped from memory only
+        // now, because its record may have been among the writes.
         self.records.prune();
         let stored = self.records.all_stored();
         self.etags_by_path.retain(|path, _| stored.contains_key(path));
@@ -180,16 +185,19 @@ impl StackRecordStore {
                 records.push((self.key_of(path), None));
             }
 
-            let root_exists = self.stored(&StackPath::ROOT).is_some();
-            for (path, own_record) in self.all_records() {
-                let exists = !path.is_root() || root_exists;
-                records.push((self.key_of(path), exists.then_some(own_record)));
+            // `all_records` always returns the root, even after a destroy. So the loop above skips the root, and this
+            // loop reports whether S3 has its record.
+            let is_root_stored = self.stored(&StackPath::ROOT).is_some();
+            for (path, record) in self.all_records() {
+                let exists = !path.is_root() || is_root_stored;
+                records.push((self.key_of(path), exists.then_some(record)));
             }
             self.invocation.index.update(&self.key_of(&StackPath::ROOT), &records).await
         })
     }
 
-    /// Replaces a record by one conditional write. A record is never deleted and written again (requirement L8).
+    /// Replaces a record by one conditional write, and never by a delete and a write (requirement L8). Returns the
+    /// record as it was written, with its new timestamp.
     ///
     /// This does not raise the format version of the record. Only a step that publishes outputs does so, because
     /// a record below version 9 cannot say which of its outputs are exports.

@@ -1,9 +1,11 @@
 //! Describes stacks that exist, so that a run can take them over from CloudFormation, or deploy them again.
 //!
-//! Such a run has no uploaded assembly. A [`StackDescription`] has what CloudFormation or a record says about a stack. [`select`] writes
-//! descriptions as the files of a cloud assembly in memory, and reads them like an upload, so the rest of the run is that of any deploy.
-//! An [`AdoptedStack`] has the facts that only an adoption needs, such as the physical ids. A *release* is the reverse of an adoption:
-//! it returns a stack to CloudFormation.
+//! Such a run has no uploaded assembly. A [`StackDescription`] has what CloudFormation or a state record says about a
+//! stack. [`select`] turns descriptions into the files of a cloud assembly in memory, and reads them like an upload.
+//! From there on, the run is like any other deploy.
+//!
+//! An [`AdoptedStack`] has the facts that only an adoption needs, such as the physical ids. Several of them prepare for
+//! a later *release*, which returns the stack to CloudFormation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +42,8 @@ pub struct StackDescription {
     pub parameters: Map<String, Value>,
     /// The names of the parameters whose values CloudFormation hides.
     pub hidden_parameters: Vec<String>,
-    /// The values that CloudFormation has read from Parameter Store for parameters of the template, by their names in Parameter Store.
+    /// The values that CloudFormation has read for parameters of a type such as `AWS::SSM::Parameter::Value<String>`.
+    /// The keys are the names in Parameter Store, and not those in the template.
     pub fetched: BTreeMap<String, String>,
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
@@ -66,8 +69,10 @@ pub struct StackDescription {
 impl StackDescription {
     /// Converts the description into what a deploy gets when it selects this stack from an app.
     pub(crate) fn into_selected(self, key: &RecordKey, account: &Account) -> Result<Vec<SelectedStack>> {
+        // The assembly has only this stack, and an empty list selects every stack.
+        let every_stack = Vec::new();
         let request = Request {
-            stacks: Vec::new(),
+            stacks: every_stack,
             exclusively: true,
             region: key.region.clone(),
             account: account.clone(),
@@ -90,14 +95,14 @@ impl StackDescription {
         adopted
     }
 
-    /// Puts the letters outside ASCII, which CloudFormation returns as question marks, back into the templates. `app_texts` are the
-    /// texts of the app that have such letters.
+    /// Repairs the templates of the stack and its nested stacks. CloudFormation returns letters outside ASCII as
+    /// question marks, such as `M?nchen` for `München`. `app_texts` are the texts of the app that have such letters.
     pub fn restore_texts(&mut self, app_texts: &[String]) {
         texts::restore(&mut self.template, app_texts);
         self.nested.values_mut().for_each(|nested| nested.restore_texts(app_texts));
     }
 
-    /// Whether the policy of the stack or of a nested stack forbids to change resources in place.
+    /// Whether the stack policy of the stack or of a nested stack denies `Update:Modify` for some resource.
     pub fn has_frozen_resources(&self) -> bool {
         !stack_policy::ids_denied_modify(&self.policy, &self.template).is_empty()
             || self.nested.values().any(Self::has_frozen_resources)
@@ -120,8 +125,12 @@ impl StackDescription {
         self.exports.keys().map(|name| name.as_str().into()).chain(nested).collect()
     }
 
-    /// Marks each template as deployed by CloudFormation if it has a `CreationPolicy`, an `UpdatePolicy` or a `cfn-init` configuration.
-    /// cdkd drops both policies from a marked template, so the record lacks them, and the next deploy adds them as a change.
+    /// Sets `BY_CLOUDFORMATION` in each template that has a `CreationPolicy`, an `UpdatePolicy` or a `cfn-init`
+    /// configuration, such as that of an Auto Scaling group with rolling updates.
+    ///
+    /// cdkd normally deploys such a resource through a single-resource stack, which an adopted resource does not have.
+    /// When cdkd parses a marked template, it drops both policies. So the record lacks them, and the next deploy adds
+    /// them as a change.
     pub fn mark_as_deployed_by_cloudformation(&mut self) {
         if template_resources(&self.template).any(has_policy_or_cfn_init) {
             self.template["Metadata"][BY_CLOUDFORMATION] = json!(true);
@@ -164,6 +173,7 @@ impl StackDescription {
         let mut template = unpinned(&original(&self.template));
         for (logical_id, nested) in &self.nested {
             let file = nested.write_templates(&format!("{name}.{logical_id}"), files);
+            // The reader of the assembly finds the template of a nested stack through this metadata, as CDK writes it.
             template["Resources"][logical_id.as_str()]["Metadata"][TEMPLATE_FILE] = json!(file);
         }
         let file = format!("{name}.template.json");
@@ -181,6 +191,7 @@ fn has_policy_or_cfn_init(resource: &Value) -> bool {
         return true;
     }
     let Some(metadata) = resource["Metadata"].as_object() else { return false };
+    // `cfn-init` reads `AWS::CloudFormation::Init` and `AWS::CloudFormation::Authentication`.
     metadata.keys().any(|name| name.starts_with("AWS::CloudFormation::"))
 }
 
@@ -190,7 +201,7 @@ fn uses_stack_id(template: &Value) -> bool {
     managed.any(|resource| resource["Properties"].to_string().contains("AWS::StackId"))
 }
 
-/// This is false for the types that cdkd may neither deploy nor record, such as `AWS::CDK::Metadata`.
+/// Whether cdkd deploys and records a resource. It skips a few types, such as `AWS::CDK::Metadata`.
 fn is_managed(resource: &Value) -> bool {
     let type_name = resource["Type"].as_str().unwrap_or_default();
     facts(type_name).plan.is_skipped.is_none()
@@ -203,9 +214,11 @@ fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
     wait_conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
 }
 
-/// Finds the custom resources whose values are used as names, as credentials, or by another handler, and lists them in
-/// [`AdoptedStack::name_sources`]. A release would create them a second time, and a handler may then return another value, such as a
-/// new random suffix for the name of a bucket.
+/// Fills [`AdoptedStack::name_sources`] with the custom resources whose values are used as names, as credentials, or by
+/// another custom resource.
+///
+/// For example, a custom resource returns a random suffix for the name of a bucket. A release would create the custom
+/// resource a second time. Its handler would return another suffix, and CloudFormation would replace the bucket.
 pub fn add_name_sources(
     descriptions: &BTreeMap<RecordKey, StackDescription>,
     adopted: &mut BTreeMap<RecordKey, AdoptedStack>,
@@ -228,11 +241,12 @@ pub fn add_name_sources(
     for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &is_deployed) {
         name_sources.push(source);
     }
-    // The custom resources whose values go to another handler count too. A custom resource that stays in CloudFormation
-    // can get a hidden value only from another one that stays there.
+    // A custom resource that stays in CloudFormation may take a value of another custom resource as a property. If that
+    // value is hidden, only CloudFormation can pass it on. So the source of the value has to stay there too.
     name_sources.extend(drawn_names::inputs_of_handlers(&templates));
 
     for source in name_sources {
+        // `source.stack` is a name such as `Web~Child`, but `adopted` has an entry only for the root `Web`.
         let (root, path) = StackPath::split_stack_name(&source.stack);
         if let Some((_, stack)) = adopted.iter_mut().find(|(key, _)| key.stack.as_str() == root) {
             stack.name_sources.insert(path.join(&source.logical_id));
@@ -240,8 +254,8 @@ pub fn add_name_sources(
     }
 }
 
-/// Returns the outputs that stay in CloudFormation because other stacks use them. The templates of those stacks are not at hand, so
-/// each such output counts as if it were used as a name.
+/// Returns the `kept_outputs` of all stacks. cdkd does not have the templates of the stacks that read these outputs, so
+/// it has to assume that they use the values as names.
 fn reads_of_kept_outputs(adopted: &BTreeMap<RecordKey, AdoptedStack>) -> Vec<ForeignRead> {
     let mut reads = Vec::new();
     for (key, stack) in adopted {
@@ -266,7 +280,7 @@ pub(crate) fn assembly(
     let mut files = BTreeMap::new();
     let mut artifacts = Map::new();
     for (RecordKey { stack, region }, description) in stacks {
-        // A name may be deployed in several regions.
+        // Stacks in several regions may have the same name, but each artifact needs its own id.
         let artifact_id = if artifacts.contains_key(stack.as_str()) {
             format!("{stack}_{region}")
         } else {
@@ -297,7 +311,7 @@ pub struct AdoptedStack {
     pub stack_id: String,
     /// The physical ids, which `Ref` returns, by the addresses of the resources.
     pub resources: IndexMap<ResourceAddress, PhysicalId>,
-    /// The outputs that stay in CloudFormation, because others use them.
+    /// The names of the outputs that stay in the CloudFormation stack, because other stacks import or read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_outputs: Vec<String>,
     /// Those of the `kept_outputs` that stacks of CloudFormation read with `Fn::GetStackOutput`, or may read.
@@ -308,11 +322,13 @@ pub struct AdoptedStack {
     /// The ids of the resources that a stack policy keeps from being replaced or deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<ResourceAddress>,
-    /// Whether the stack of CloudFormation stays, because resources were built on its `AWS::StackId`. It becomes a *proxy stack*, which
-    /// mirrors the exports and imports of the stack of cdkd.
+    /// Whether the properties of a resource in the top-level template use `AWS::StackId`, for example as part of a
+    /// name. The CloudFormation stack then stays, because a new stack would have another id. It becomes a *proxy
+    /// stack*, which mirrors the exports and imports of cdkd's stack.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_id: bool,
-    /// The handles of wait conditions. They stay in the stack of CloudFormation, because it cannot give a condition another handle.
+    /// The `AWS::CloudFormation::WaitConditionHandle` resources that wait conditions use. They stay in the
+    /// CloudFormation stack, because CloudFormation cannot give a wait condition another handle.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub handles: BTreeSet<ResourceAddress>,
     /// The ids of the custom resources whose values [name other resources](drawn_names). They stay in the stack of CloudFormation until
@@ -334,8 +350,10 @@ impl AdoptedStack {
         self.resources.get(&path.address()).map_or(&self.stack_id, |stack_id| stack_id)
     }
 
-    /// Whether a custom resource has to stay in the stack of CloudFormation. CloudFormation cannot import one, so a later release would
-    /// otherwise send its handler a second `Create`.
+    /// Whether a resource is a custom resource that has to stay in the CloudFormation stack.
+    ///
+    /// CloudFormation cannot import a custom resource, so a later release would send its handler a second `Create`. The
+    /// resource stays if that request may do harm, or if it is one of the `name_sources`.
     pub fn keeps_custom_resource(
         &self,
         address: &ResourceAddress,

@@ -3,8 +3,11 @@
 //! A value of the wrong form is refused with `InvalidInput`. The error names the field and the form that it should have, but
 //! never the value.
 //!
-//! Each state machine has a checked type here with a function `parse`, such as [`DeployInput::parse`]. It first calls `read`, which
-//! deserializes the input and warns of unknown fields. A `Form` lists the fields of one input, and creates the errors about them.
+//! Each state machine has a checked type here, with a function such as [`DeployInput::parse`]. That function first
+//! calls `execution::read`, which deserializes the input and warns of unknown fields. It then parses names, regions and
+//! addresses, and refuses fields that contradict each other.
+//!
+//! A `Form`, such as `forms::DEPLOY`, lists the fields of one input, and creates the errors about them.
 
 use std::fmt;
 
@@ -28,8 +31,9 @@ use crate::text::one_line;
 
 /// The input of `cdkd-deploy`, once it is checked.
 ///
-/// This type dereferences to [`StartDeploy`], so a field that needs no parsing, such as `options`, is declared only
-/// there. Where both types have a field, such as `region`, the parsed one here hides the other.
+/// This type dereferences to [`StartDeploy`], the input as it was written. A field that needs no parsing is declared
+/// only there: `input.options` is `input.given.options`. If both types have a field, the parsed one wins:
+/// `input.region` is a `Region`, and `input.given.region` is the text.
 #[derive(Clone, derive_more::Deref)]
 pub struct DeployInput {
     /// The input as it was written.
@@ -52,7 +56,8 @@ pub struct DeployInput {
     pub keep_owners: bool,
     /// Whether `requireApproval` also refuses every other change that a person at a terminal would have to confirm.
     pub stop_to_ask: bool,
-    /// Whether a new resource that is retained and has a fixed name is imported if that name exists.
+    /// Whether a new resource is imported instead of created if its name is taken, such as a bucket that an earlier
+    /// stack has left behind. The template has to give the resource a fixed name, and to retain it.
     pub import_existing_resources: bool,
     /// The strings of the app's templates that have characters outside ASCII. CloudFormation returns such characters as
     /// question marks, so an adoption restores them from this list.
@@ -208,7 +213,8 @@ impl DeployInput {
         Expiry::parse(self.expire_in.as_deref()?).ok()
     }
 
-    /// Leaves out the stacks that are not wanted, with their parameters.
+    /// Removes the entries of `stacks` that `is_wanted` rejects, and their parameters. An adoption uses this to skip
+    /// the stacks that an earlier run has already adopted.
     pub fn retain_stacks(&mut self, is_wanted: impl Fn(&str) -> bool) {
         let left_out: Vec<String> = self.stacks.extract_if(.., |name| !is_wanted(name)).collect();
         self.parameters.0.retain(|stack, _| !left_out.contains(stack));
@@ -229,14 +235,14 @@ impl DeployInput {
         }
         let source = read_source(&given)?;
 
-        let input = Self {
+        let checked_input = Self {
             source,
             stacks: checked_patterns(form, given.stacks.clone())?,
             region: parse_region(form, given.region.as_deref())?,
             parameters: StackValues::read("parameters", &given.parameters)?,
             resources_to_import: match &given.adopt {
                 Some(Adoption::Resources(ids)) => StackValues::read("adopt", ids)?,
-                _ => StackValues::default(),
+                Some(Adoption::Stacks(_)) | None => StackValues::default(),
             },
             forget: given.forget.clone(),
             moves: given.move_resources.clone().unwrap_or_default(),
@@ -248,8 +254,8 @@ impl DeployInput {
             given,
             warnings,
         };
-        input.check_fields_fit_source()?;
-        Ok(input)
+        checked_input.check_fields_fit_source()?;
+        Ok(checked_input)
     }
 
     /// Refuses fields that make no sense for the source of the templates.
@@ -264,7 +270,8 @@ impl DeployInput {
             return Ok(());
         }
 
-        // The run is an adoption, a redeploy or a rollback, and so has no uploaded assembly.
+        // The run is an adoption, a redeploy or a rollback. It has no uploaded app whose stacks could be the default,
+        // so the input has to name them. Only a rollback finds its stacks itself, in the history.
         let is_rollback = matches!(self.source, AssemblySource::History(_));
         if self.stacks.is_empty() && !is_rollback {
             return Err(forms::DEPLOY.wrong_field("stacks", "a list of at least one stack name"));
@@ -283,7 +290,8 @@ impl DeployInput {
     }
 }
 
-/// Decides where the templates come from. The input has to have exactly one of four fields.
+/// Decides where the templates come from. The input must have exactly one of `"adopt": true`, `assembly`, `redeploy`
+/// and `rollbackTo`. If `adopt` is an object, it names resources to import, and does not count here.
 fn read_source(given: &StartDeploy) -> Result<AssemblySource> {
     let is_adoption = given.adopt == Some(Adoption::Stacks(true));
 
@@ -343,7 +351,7 @@ fn is_bucket_name(name: &str) -> bool {
 }
 
 impl Location {
-    /// Parses an address. Returns `None` if it has neither of the two forms.
+    /// Parses `s3://bucket/key.zip` or `s3://bucket/prefix/`. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         let (bucket, key) = text.strip_prefix("s3://")?.split_once('/')?;
         if !is_bucket_name(bucket) {
@@ -415,13 +423,14 @@ impl StackValues {
         Ok(Self(values_by_stack))
     }
 
-    /// Does the same as `for_stack` for `DeployInput::resources_to_import`, whose values are the physical ids of the resources to import.
+    /// Returns the result of `for_stack` as the physical ids of resources by their addresses. This is meant for
+    /// `DeployInput::resources_to_import`.
     pub fn resources_for(&self, names: [&str; 3]) -> IndexMap<ResourceAddress, PhysicalId> {
         self.for_stack(names).into_iter().map(|(address, id)| (address.into(), id.into())).collect()
     }
 
-    /// Returns the values that the run gives to a stack. The input may call the stack by its name,
-    /// display name or artifact id.
+    /// Returns the values that the input gives to one stack. `names` are the stack's name, display name and artifact
+    /// id, because the input may use any of them.
     pub fn for_stack(&self, names: [&str; 3]) -> IndexMap<String, String> {
         // The values for this stack replace those for all stacks.
         let mut merged = self.0.get(ALL_STACKS).cloned().unwrap_or_default();
@@ -433,11 +442,11 @@ impl StackValues {
         merged
     }
 
-    /// Refuses values for a stack that the run does not deploy. `label` is what the message calls the values, and `code` is the code of the
-    /// error.
+    /// Refuses values for a stack that the run does not deploy, such as parameters under a misspelled stack name.
+    /// `label` is what the message calls the values.
     ///
     /// # Errors
-    /// Returns an error for the first such stack.
+    /// Returns an error with `code` for the first such stack.
     pub fn check_stacks_are_selected(
         &self,
         selection: &AssemblySelection,
@@ -531,6 +540,8 @@ impl DriftInput {
     }
 }
 
+/// Parses the fields `stacks` and `region` of a scrub or a drift check. The result selects among deployed stacks,
+/// whereas an `AssemblySelection` has the stacks that were selected from an app.
 fn parse_deployed_stacks(
     form: &Form,
     stacks: Vec<String>,

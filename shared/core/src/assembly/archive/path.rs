@@ -6,22 +6,25 @@ use crate::error::{Code, Error, Result};
 
 /// Returns the canonical form of a path from an archive or a listing.
 ///
-/// Refuses everything that could lead out of the assembly on some system (`UnsafeAssemblyPath`): segments
-/// `..`, absolute paths, drive letters, backslashes, control characters, text that is not UTF-8, and the
-/// empty path. The files inside an asset are never unpacked here, so they may have the names that Linux allows.
+/// Refuses everything that could lead out of the assembly on some system (`UnsafeAssemblyPath`): segments `..`,
+/// absolute paths, drive letters, backslashes, control characters, text that is not UTF-8, and the empty path.
+///
+/// The files inside an asset, such as `asset.4f6eb0fd/a\b.txt`, are never unpacked here. So the part of a path after
+/// the asset's folder may have backslashes, and control characters other than NUL.
 pub fn canonical(raw: &[u8]) -> Result<String> {
     let text =
         std::str::from_utf8(raw).map_err(|_| unsafe_path(&String::from_utf8_lossy(raw), "is not UTF-8"))?;
 
-    // `resolve` refuses backslashes and control characters, which the files inside an asset may have. So it gets the
-    // path only up to the folder of an asset, and the rest is checked just for NUL and `..`. `""` is the root of the
-    // assembly.
+    // `resolve` is too strict for the files inside an asset, so it gets only the path up to the asset's folder.
     let (up_to_asset, inside_asset) = split_at_asset(text);
     if inside_asset.contains('\0') {
         return Err(unsafe_path(text, "has a control character"));
     }
-    let resolved_up_to_asset = resolve("", up_to_asset)?;
-    // `resolve` follows `..` as long as it stays in the assembly, but a path from an archive may have none at all.
+    let root_folder = "";
+    let resolved_up_to_asset = resolve(root_folder, up_to_asset)?;
+
+    // `resolve` accepts `a/../b`, because it stays in the assembly. A path from an archive may have no `..` at all, not
+    // even inside an asset. Backslashes separate segments here, as they do on Windows.
     if text.split(['/', '\\']).any(|segment| segment == "..") {
         return Err(unsafe_path(text, "has a segment `..`"));
     }
@@ -34,9 +37,11 @@ pub fn canonical(raw: &[u8]) -> Result<String> {
     Ok(path)
 }
 
-/// Returns the canonical form of a path that stands in a document. `relative` is relative to `folder`, the
-/// canonical folder of the document, which is empty for the root. Nested assemblies use segments `..`; they
-/// are followed, but not out of the assembly.
+/// Returns the canonical form of a path that a manifest or a template names. `folder` is the canonical folder of that
+/// document, and is empty for the root.
+///
+/// Unlike `canonical`, this follows `..` as long as the path stays in the assembly. For example, the asset manifest of
+/// a stage in `assembly-Prod` names an asset in the root as `../asset.4f6eb0fd`.
 ///
 /// The result is empty if the path leads to the root itself.
 pub fn resolve(folder: &str, relative: &str) -> Result<String> {
@@ -61,8 +66,8 @@ fn join(folder: &str, relative: &str) -> Option<String> {
     Some(segments.join("/"))
 }
 
-/// Splits a path after the folder into which CDK has copied an asset, such as `asset.4f6eb0fd/`. The second half is
-/// empty if the path has no such folder.
+/// Splits a path after the folder into which CDK has copied an asset: `asset.4f6eb0fd/lib/index.js` becomes
+/// `asset.4f6eb0fd/` and `lib/index.js`. The second half is empty if the path has no such folder.
 fn split_at_asset(path: &str) -> (&str, &str) {
     let mut end = 0;
     for segment in path.split_inclusive('/') {
@@ -74,8 +79,8 @@ fn split_at_asset(path: &str) -> (&str, &str) {
     path.split_at(end)
 }
 
-/// Returns the path to which the symbolic link at `link` (canonical) leads. `content` is the target as the
-/// link has it.
+/// Returns the canonical path to which a symbolic link leads. `link` is the canonical path of the link. `content` is
+/// its target as the zip stores it, relative to the folder of the link.
 ///
 /// Refuses a target outside the assembly (`UnsafeAssemblyPath`).
 pub fn link_target(link: &str, content: &[u8]) -> Result<String> {

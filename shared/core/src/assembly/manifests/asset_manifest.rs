@@ -88,10 +88,13 @@ pub struct ImageBuild {
     pub folder: String,
     /// The path of the Dockerfile, relative to the folder. `None` means `Dockerfile`.
     pub file: Option<String>,
+    /// The stage of the Dockerfile to build (`--target`).
     pub target: Option<String>,
     pub args: IndexMap<String, String>,
+    /// The additional build contexts by their names (`--build-context`).
     pub contexts: IndexMap<String, String>,
     pub ssh: Option<String>,
+    /// Where each build secret comes from, such as `src=token.txt`, by its id (`--secret`).
     pub secrets: IndexMap<String, String>,
     pub network: Option<String>,
     pub platform: Option<String>,
@@ -213,7 +216,8 @@ fn read_image_source(source: &Fields<'_>, folder: &str) -> Result<ImageSource> {
         return Ok(ImageSource::Build(Box::new(read_image_build(source, folder)?)));
     };
 
-    // An archive outside of the assembly is on the machine that synthesized the app, so its command stays an `Executable`.
+    // cdkd can read the archive of a `docker load` only if it is in the assembly. If `resolve` fails, the archive is
+    // elsewhere on the machine that synthesized the app, and the command stays an `Executable`.
     if let Some(path) = docker_load_input(&command)
         && let Ok(archive) = resolve(folder, path)
     {
@@ -246,17 +250,22 @@ fn read_command(source: &Fields<'_>) -> Result<Option<Vec<String>>> {
     Ok(if command.is_empty() { None } else { Some(command) })
 }
 
-/// Returns the path of the archive if a command runs `docker load`, directly or in a shell. The shell's script may get the path
-/// as its first argument, after a name for the shell (`sh -c '… "$1"' name path`).
+/// Returns the path of the archive that a command loads, or `None` if it loads none. The name of the program is not
+/// checked, so `podman load` counts too. These commands all load `image.tar`:
+///
+/// - `docker load -i image.tar`
+/// - `sh -c 'docker load --input=image.tar | tail -n 1'`
+/// - `sh -c 'docker load -i "$1"' name image.tar`
 fn docker_load_input(command: &[String]) -> Option<&str> {
+    // A shell gets its whole script as one argument, so each argument is split into words.
     let words = command.iter().flat_map(|argument| argument.split_whitespace());
-    let mut words = words.skip_while(|word| *word != "load").skip(1);
-    let path = match words.next()? {
-        "-i" | "--input" => words.next()?,
+    let mut words_after_load = words.skip_while(|word| *word != "load").skip(1);
+    let path = match words_after_load.next()? {
+        "-i" | "--input" => words_after_load.next()?,
         word => word.strip_prefix("--input=")?,
     };
     match path.trim_matches(['"', '\'']) {
-        // The script's first argument follows `sh`, `-c`, the script and the name.
+        // The command is `sh`, `-c`, the script, the value of `$0`, and then the value of `$1`.
         "$1" | "${1}" => command.get(4).map(String::as_str),
         path => Some(path),
     }
@@ -274,7 +283,9 @@ fn read_access(destination: &Fields<'_>) -> Result<Access> {
     })
 }
 
-/// Resolves the path of an asset. Without staging, or if it skips the bundling of its stack, CDK leaves it outside of the assembly.
+/// Returns the canonical path of an asset, and fails with a hint if the asset is outside of the assembly. CDK does not
+/// copy an asset into the assembly if staging is turned off (`--no-staging`), or if it skips bundling for the asset's
+/// stack.
 fn resolve_asset_path(folder: &str, path: &str) -> Result<String> {
     resolve(folder, path).map_err(|error| {
         let synth = NextCommand::synth(None);

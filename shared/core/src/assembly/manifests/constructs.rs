@@ -49,8 +49,10 @@ pub(super) fn source_in(trace: &Value) -> Option<String> {
     None
 }
 
-/// Returns the constructs by the addresses of their resources. `templates` has the templates of a stack and its nested
-/// stacks, each with the path of its stack. A resource without a known construct path is left out.
+/// Returns the constructs by the addresses of their resources. A resource without a known construct path is left out.
+///
+/// `templates` are those of a stack and its nested stacks. `metadata` is from the stack's artifact in the assembly, and
+/// is not the `Metadata` section of a template.
 pub(crate) fn in_stack<'t>(
     templates: impl Iterator<Item = (&'t StackPath, &'t [u8])>,
     metadata: &Metadata,
@@ -59,11 +61,12 @@ pub(crate) fn in_stack<'t>(
     for (stack_path, template) in templates {
         let template: Value = serde_json::from_slice(template).unwrap_or_default();
         for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+            // The template has no paths if the app was synthesized with `--no-path-metadata`.
             let path = path_in(&resource["Metadata"]).or_else(|| unique_path(metadata, logical_id));
             let Some(path) = path else { continue };
             let short_path = without_default_child(path);
 
-            // The position may be recorded for the resource itself, or for the construct around it.
+            // The source position may be recorded for `Api/Store/Resource`, or only for `Api/Store`.
             let source = metadata.sources.get(path).or_else(|| metadata.sources.get(short_path)).cloned();
             constructs.insert(stack_path.join(logical_id), Construct { path: short_path.to_owned(), source });
         }
@@ -78,23 +81,26 @@ fn unique_path<'m>(metadata: &'m Metadata, logical_id: &str) -> Option<&'m str> 
     if paths.len() == 1 { paths.first().map(String::as_str) } else { None }
 }
 
-/// Returns the ids of the resources in constructs that the metadata excludes from moves.
+/// Returns the addresses of the resources that the app excludes from moves with `aws:cdk:do-not-refactor`.
 pub(crate) fn do_not_refactor(
     constructs: &BTreeMap<ResourceAddress, Construct>,
     metadata: &Metadata,
 ) -> Vec<ResourceAddress> {
     let mut excluded = Vec::new();
     for (address, Construct { path, .. }) in constructs {
-        let is_below = |marked: &str| path.strip_prefix(marked).is_some_and(|rest| rest.starts_with('/'));
-        if metadata
-            .do_not_refactor
-            .iter()
-            .any(|marked| without_default_child(marked) == path || is_below(marked))
-        {
+        if metadata.do_not_refactor.iter().any(|marked_path| is_covered_by_mark(path, marked_path)) {
             excluded.push(address.clone());
         }
     }
     excluded
+}
+
+/// Whether a mark on the construct at `marked_path` applies to a resource. For example, the resource with the path
+/// `Api/Store` is covered by a mark on `Api/Store/Resource`, on `Api/Store`, or on `Api`.
+fn is_covered_by_mark(resource_path: &str, marked_path: &str) -> bool {
+    let is_same_construct = without_default_child(marked_path) == resource_path;
+    let is_below = resource_path.strip_prefix(marked_path).is_some_and(|rest| rest.starts_with('/'));
+    is_same_construct || is_below
 }
 
 #[cfg(test)]

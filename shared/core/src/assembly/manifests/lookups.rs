@@ -4,8 +4,11 @@
 //! has made it (its *owner*). So a selected stack is refused in two cases:
 //!
 //! - Its documents contain a dummy value of the lookup.
-//! - It may be the owner, and nothing shows that another stack is. A construct reports an error when its lookup has failed. So the lookup
-//!   counts as another stack's if a possible owner has reported an error, and this stack has reported none.
+//! - It may be the owner, and nothing shows that another stack is.
+//!
+//! Only an error annotation shows the owner: a construct reports an error when its lookup has failed. For example,
+//! `Dev` and `Prod` share an account and a region, in which a VPC lookup is missing. If only `Prod` has reported an
+//! error, `Dev` may be deployed. If both have, or neither has, `Dev` is refused.
 //!
 //! The reader of the assembly first fetches the documents of the stacks that [`stacks_to_read`] names, and then calls [`check`].
 
@@ -21,8 +24,8 @@ use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::text::several;
 
-/// The dummy values of aws-cdk-lib by context provider. A manifest lacks those of a VPC, and an older one lacks all.
-/// Spaces separate the values of one provider.
+/// The dummy values of aws-cdk-lib by context provider, separated by spaces. They are listed here because the field
+/// `dummyValue` of a manifest lacks those of a VPC, and older manifests have no such field.
 const DUMMY_VALUES: [(&str, &str); 5] = [
     ("ami", "ami-1234"),
     ("availability-zones", "dummy1a dummy1b dummy1c"),
@@ -34,11 +37,12 @@ const DUMMY_VALUES: [(&str, &str); 5] = [
     ),
 ];
 
-/// What the documents of a stack say about its lookups.
+/// The evidence of whether a stack has made a lookup. `reader/documents.rs` collects it.
 pub(crate) struct Traces<'d> {
     /// Its templates and asset manifests.
     pub documents: Vec<&'d [u8]>,
-    /// Whether a construct of the stack has reported an error, which it does if the CDK CLI has tried its lookup and failed.
+    /// Whether any construct of the stack has an error annotation. A construct adds one if the CDK CLI has tried its
+    /// lookup and failed. The text of the error is not examined.
     pub has_errors: bool,
 }
 
@@ -57,19 +61,23 @@ fn has_word(text: &[u8], word: &str) -> bool {
     })
 }
 
-/// Returns the texts by which a template shows that it has the dummy value of a lookup. `props` is the field of the manifest.
+/// Returns the texts to search for in a template, to see whether it has the dummy value of a lookup. `provider` and
+/// `props` are from the lookup's entry in the list `missing` of the manifest.
 pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
     let mut search_texts = BTreeSet::new();
     for (_, values) in DUMMY_VALUES.iter().filter(|(name, _)| *name == provider) {
         search_texts.extend(values.split(' ').map(str::to_owned));
     }
+    // `StringParameter.valueFromLookup` returns this text unless the app gives a default.
     if let Some(name) = props["parameterName"].as_str() {
         search_texts.insert(format!("dummy-value-for-{name}"));
     }
 
-    // Only the texts that look made up count. `dummyValue` may also have real ones, such as the name of a zone or a common default.
+    // `dummyValue` may also have real texts, which a correct template can contain. For a hosted zone, it is `{"Id":
+    // "DUMMY", "Name": "example.com"}`, and only `DUMMY` counts.
     for text in json::strings(&props["dummyValue"]).filter(|text| looks_made_up(text)) {
-        // Constructs take an ARN apart and put it together in another form, so only its last part is searched for.
+        // Constructs take an ARN apart and put it together in another form. So of `arn:…:role/DUMMY_ARN`, only
+        // `DUMMY_ARN` is searched for.
         let last_part = if text.starts_with("arn:") { text.rsplit('/').next() } else { None };
         search_texts.insert(last_part.unwrap_or(text).to_owned());
     }
@@ -84,9 +92,10 @@ fn looks_made_up(text: &str) -> bool {
     has_mark || has_test_prefix
 }
 
-/// Returns the stacks that may have made a lookup: those in its account and region, or all if the app has none there.
+/// Returns the stacks that may have made a lookup. The candidates are the stacks that have it in `missing_context`. If
+/// some candidates are in the lookup's account and region, only those count. Otherwise all candidates do.
 fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&'a AssemblyStack> {
-    // `stack.missing` has the lookups that the manifests list as missing, whichever stack has made them.
+    // Each stack has all missing lookups of its manifest, whichever stack has made them.
     let mut owners: Vec<&AssemblyStack> =
         assembly.stacks.iter().filter(|stack| stack.missing_context.contains(lookup)).collect();
 
@@ -114,7 +123,7 @@ fn is_same_stack(one: &AssemblyStack, other: &AssemblyStack) -> bool {
     one.folder == other.folder && one.artifact.id == other.artifact.id
 }
 
-/// Refuses the selected stacks if one of them has, or may have, a dummy value.
+/// Fails with `MissingContext` if a selected stack has a dummy value, or may be the owner of a missing lookup.
 pub(crate) fn check<'d>(
     assembly: &Assembly,
     selected: &[&AssemblyStack],
