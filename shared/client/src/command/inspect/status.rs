@@ -55,6 +55,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     if stacks.is_empty() && details.lost.is_empty() && !filter.words().is_empty() {
         return Err(filter.nothing_found());
     }
+    // With `status Api Wbe`, the stack `Api` is listed, and the mistyped name gets a warning.
     for name in filter.words().iter().filter(|word| !is_pattern(word) && !is_exclusion(word)) {
         let mut keys = stacks.iter().map(|stack| &stack.key).chain(&details.roots_with_lost_record);
         if !keys.any(|key| key.stack.as_str() == name) {
@@ -112,7 +113,8 @@ impl Details {
             client.lost_records()
         );
         let lost = or_default_with_note(lost, "stacks whose state file was deleted or damaged", terminal);
-        let graph = or_default_with_note(
+        // Both `reads` and `graph` are parsed from this text below.
+        let graph_json = or_default_with_note(
             ignore_error_of_lost_record(graph, &lost, terminal),
             "warnings about removed exports and outdated `Fn::GetStackOutput` references",
             terminal,
@@ -127,11 +129,12 @@ impl Details {
             or_default_with_note(ignore_error_of_lost_record(deploys, &lost, terminal), "commits", terminal);
 
         // A deploy that still holds its locks is in progress, and is not reported as unfinished.
-        deploys.partial.retain(|deploy| {
-            !stacks
+        let is_in_progress = |deploy: &PartialDeploy| {
+            stacks
                 .iter()
                 .any(|stack| stack.state == StackState::Locked && deploy.unfinished.contains(&stack.key))
-        });
+        };
+        deploys.partial.retain(|deploy| !is_in_progress(deploy));
 
         let mut expired = Vec::new();
         if endings.expiring.values().any(|expires_at| *expires_at <= now().as_secs()) {
@@ -142,9 +145,9 @@ impl Details {
             );
         }
 
-        let reads = OutputReads::parse(&graph).unwrap_or_default();
+        let reads = OutputReads::parse(&graph_json).unwrap_or_default();
         Self {
-            graph: serde_json::from_str(&graph).unwrap_or_default(),
+            graph: serde_json::from_str(&graph_json).unwrap_or_default(),
             reads,
             endings,
             deploys,
@@ -154,7 +157,8 @@ impl Details {
         }
     }
 
-    /// Leaves out the remarks that are about other stacks.
+    /// Removes the lost records and the partial deploys that concern no stack of the filter. The other details need no
+    /// filter, because they are looked up by stack.
     fn keep_only(&mut self, filter: &StackFilter) {
         self.lost.retain(|lost| filter.matches(&root_stack_of(&lost.key)));
         self.deploys
@@ -186,14 +190,15 @@ impl Details {
         }
     }
 
-    /// Returns the old resources that an earlier deploy did not delete. They are not shown while a run works on the stack, or if its
-    /// destroy is incomplete.
+    /// Returns the old resources that an earlier deploy did not delete. Returns `None` while the stack is locked,
+    /// because its run may be about to delete them. Also returns `None` if the stack's destroy is incomplete.
     fn pending_deletes(&self, stack: &DeployedStack) -> Option<&BTreeSet<String>> {
         let is_idle =
             stack.state != StackState::Locked && !self.endings.partly_destroyed.contains(&stack.key);
         if is_idle { self.endings.pending_deletes.get(&stack.key) } else { None }
     }
 
+    /// Returns the deploy that includes this stack, and that has finished only some of its stacks.
     fn partial_deploy(&self, key: &RecordKey) -> Option<&PartialDeploy> {
         self.deploys
             .partial
@@ -352,7 +357,9 @@ pub fn or_default_with_note<T: Default>(result: Result<T>, what: &str, terminal:
     })
 }
 
-/// Hides a failure that is only the consequence of a lost record, unless `--verbose` is given.
+/// Hides a failure that is only the consequence of a lost record, unless `--verbose` is given. For example, the graph
+/// cannot be read because the record of `Api` is damaged. `status` reports that record anyway, so the default is
+/// returned without a note. Such a failure is recognized by the stack's key in its message.
 fn ignore_error_of_lost_record<T: Default>(
     result: Result<T>,
     lost: &[LossReport],

@@ -25,8 +25,10 @@ use crate::migrate::adopt::{Confirmation, plan_and_run, run_confirmed};
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
-/// Runs a state machine to its end, and returns its output. If it fails because of its findings, as with `--fail`, the error has that
-/// output in its detail `answer`, and the report is printed from there.
+/// Runs a state machine to its end, and returns its output.
+///
+/// With `--fail`, the execution fails if it finds drift. Its output is then in the detail `answer` of the error. This
+/// function prints the report from that output before it returns the error.
 async fn run_check(
     client: &Client,
     machine: Machine,
@@ -45,8 +47,8 @@ async fn run_check(
     response
 }
 
-/// Returns the *twins* of these stacks, or of all stacks if none is named. A twin is a second copy that `cdk deploy` has created in
-/// CloudFormation.
+/// Returns the *twins* of these stacks, or of all stacks if none is named. A stack has a twin if CloudFormation has
+/// deployed it too, as happens when somebody runs `cdk deploy` for a stack that cdkd manages.
 async fn find_twins(client: &Client, names: &[String], region: Option<&str>) -> Result<Vec<Twin>> {
     let mut keys: Vec<RecordKey> = client.stacks().await?.into_iter().map(|stack| stack.key).collect();
     keys.retain(|key| region.is_none_or(|region| region == key.region.as_str()));
@@ -63,7 +65,10 @@ pub(super) async fn report(
     terminal: &Terminal,
 ) -> Result<()> {
     if config.json && machine == Machine::Drift {
-        terminal.print(&format!("{:#}", with_findings(response, &checked_stacks(client, response).await?)));
+        terminal.print(&format!(
+            "{:#}",
+            output_with_resources(response, &checked_stacks(client, response).await?)
+        ));
         return Ok(());
     }
 
@@ -88,8 +93,9 @@ async fn checked_stacks(client: &Client, response: &Value) -> Result<Vec<Checked
     Ok(checked)
 }
 
-/// Adds the changed and the uncompared resources to the output of a check. They are too large for the output of an execution.
-fn with_findings(response: &Value, checked: &[CheckedStack]) -> Value {
+/// Adds the changed and the uncompared resources to the output of a check, for `--json`. The execution cannot return
+/// these lists itself, because they are too large for its output.
+fn output_with_resources(response: &Value, checked: &[CheckedStack]) -> Value {
     let mut changed = Vec::new();
     let mut not_compared = Vec::new();
     for stack in checked {
@@ -131,6 +137,7 @@ impl Drift {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
         let deployed = Deployed { client: &client, config, terminal };
+        // Outside of an app's folder, only a check that changes nothing lets a pattern match all deployed stacks.
         let NamedStacks { stacks, region } =
             if self.revert || self.accept { deployed.find().await? } else { deployed.find_to_read().await? };
         let input = json!(StartDrift {
@@ -183,14 +190,16 @@ impl Drift {
         let names: Vec<&str> = stacks_by_region.values().flatten().copied().collect();
         let question =
             format!("Update these resources to match the deployed templates of {}?", names.join(", "));
-        // Drift that an earlier check has saved is not in the report. If there is no other drift, the report shows nothing to confirm, so
-        // the user is asked about the plan of the deploy instead, and nothing has to be saved first.
-        let asks_about_plan =
-            !self.yes && terminal.can_ask() && !checked.iter().any(CheckedStack::has_drifted);
         if names.is_empty() {
             return Ok(());
         }
-        if !self.yes && !asks_about_plan && !terminal.confirm(&question)? {
+
+        // Usually the user confirms the report that was just printed. But after `drift --accept`, the records agree
+        // with AWS, and the report may be empty. The user then confirms the plan of the deploy instead.
+        let has_reported_drift = checked.iter().any(CheckedStack::has_drifted);
+        let asks_about_plan = !self.yes && terminal.can_ask() && !has_reported_drift;
+        let asks_about_report = !self.yes && !asks_about_plan;
+        if asks_about_report && !terminal.confirm(&question)? {
             return Ok(());
         }
 
@@ -206,6 +215,7 @@ impl Drift {
             }
             .into();
             if asks_about_plan {
+                // The records already have all drift, so nothing has to be saved before the deploy.
                 let confirmation = Confirmation {
                     question: "Deploy this plan?",
                     has_yes_flag: false,
@@ -231,7 +241,7 @@ impl Drift {
             let confirmation = Confirmation {
                 question: "Reverting the drift also makes the other changes that are shown above. Deploy them?",
                 has_yes_flag: self.yes,
-                // With `--json`, nobody has seen the report.
+                // With `--json`, the report was not printed, so the user has not agreed to anything in it.
                 confirmed_drift: (!config.json).then_some(checked.as_slice()),
             };
             if let Err(error) =

@@ -1,7 +1,8 @@
 //! `adopt` takes over stacks from CloudFormation or from the separate npm tool `cdkd`, without changing their resources.
 //!
-//! An adoption is a deploy that uploads no app. The second half of this file plans, confirms and starts such deploys, and is also used by
-//! `drift --revert` and `release --resource`. They call `plan_and_run` if the user still has to confirm, and otherwise `run_confirmed`.
+//! An adoption is a deploy that uploads no app. The second half of this file, from `Confirmation` on, plans, confirms
+//! and starts such deploys. `drift --revert` and `release --resource` use that half too. A command calls `plan_and_run`
+//! if the user still has to confirm, and otherwise `run_confirmed`.
 //!
 //! The installation's rule `SavedPlanStacks` lets some stacks change only through a saved plan that a person has confirmed. For those, a
 //! plan is always made first, and `--yes` does not confirm it.
@@ -92,7 +93,8 @@ impl Adopt {
         last_obstacle.map_or(Ok(()), Err)
     }
 
-    /// Returns the input of the run for one region. Parameters for the stacks of other regions are left out.
+    /// Returns the input of the run for one region. Parameters for the stacks of other regions are left out. `texts`
+    /// is the result of `non_ascii_texts`.
     fn input(
         &self,
         client: &Client,
@@ -100,6 +102,7 @@ impl Adopt {
         stacks_of_all_regions: &[String],
         texts: Vec<String>,
     ) -> DeployRequest {
+        // The name of a parameter has the form `STACK:NAME`.
         let belongs_to_other_run = |name: &str| {
             let stack = name.split(':').next().unwrap_or_default().to_owned();
             stacks_of_all_regions.contains(&stack) && !region_run.stacks.contains(&stack)
@@ -120,8 +123,10 @@ impl Adopt {
     }
 }
 
-/// Returns the non-ASCII strings in the app's templates. CloudFormation returns them mangled, and the run uses these to repair them. They
-/// are optional, so any failure gives an empty list.
+/// Returns the strings in the app's templates that have characters outside of ASCII, up to `MAX_TEXT_BYTES`.
+///
+/// CloudFormation returns such characters as question marks, so `Café` becomes `Caf?`. The run uses the app's strings
+/// to repair the template that it reads from CloudFormation. The strings are optional, so a failure returns none.
 fn non_ascii_texts(app: &App, region_run: &NamedStacks, client: &Client) -> Vec<String> {
     let region = region_run.region.as_deref().unwrap_or(client.region.as_str());
     let Ok(account) = client.account.parse() else { return Vec::new() };
@@ -181,7 +186,8 @@ pub struct Confirmation<'q> {
     pub question: &'q str,
     /// Whether `--yes` has answered the question.
     pub has_yes_flag: bool,
-    /// The drift report that the user has already agreed to revert. A plan that does nothing more needs no second question.
+    /// For `drift --revert`, this is the report that the user has already agreed to revert. A plan that only reverts
+    /// the resources of this report needs no second question. It is `None` if the user has confirmed no report.
     pub confirmed_drift: Option<&'q [CheckedStack]>,
 }
 
@@ -201,11 +207,11 @@ pub async fn plan_and_run(
     if confirmation.has_yes_flag && !input.start.options.dry_run {
         return Box::pin(run_confirmed(client, input, confirmation, config, terminal)).await;
     }
-    Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
+    Box::pin(show_plan_then_deploy(client, input, confirmation, config, terminal)).await
 }
 
 /// Starts a deploy that is already confirmed, without showing a plan. If the installation refuses it for lack of a
-/// saved plan, nothing has changed yet, and `run_after_plan` takes over.
+/// saved plan, nothing has changed yet, and `show_plan_then_deploy` takes over.
 pub async fn run_confirmed(
     client: &Client,
     input: &DeployRequest,
@@ -213,20 +219,21 @@ pub async fn run_confirmed(
     config: &Config,
     terminal: &Terminal,
 ) -> Result<()> {
-    // The run may be refused for lack of a saved plan, so a person sees its id only once it makes changes or fails. Without a terminal, the
-    // id is printed at once, because a CI job may be killed at any time.
+    // If this run is refused for lack of a saved plan, a second run follows. So a person sees the id of this run only
+    // once it makes changes or fails. Without a terminal, the id is printed at once, because a CI job may be killed at
+    // any time.
     let first_run_terminal =
         &if terminal.can_ask() { terminal.for_tentative_run() } else { terminal.clone() };
     match deploy_and_print(client, input, config, first_run_terminal).await {
         Err(error) if saved_plans::is_demanded_by(&error) => {
-            Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
+            Box::pin(show_plan_then_deploy(client, input, confirmation, config, terminal)).await
         }
         ended => ended,
     }
 }
 
 /// Prints the plan of a deploy without an app, asks if necessary, and deploys.
-async fn run_after_plan(
+async fn show_plan_then_deploy(
     client: &Client,
     input: &DeployRequest,
     confirmation: Confirmation<'_>,
@@ -245,7 +252,8 @@ async fn run_after_plan(
             return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
         }
 
-        // If `SavedPlanStacks` applies and nobody can be asked, the command fails. Any other refusal of the plan is reported in preference.
+        // If `SavedPlanStacks` applies and nobody can be asked, the command fails, and suggests deploying the saved
+        // plan. But if the plan would be refused anyway, that refusal is reported instead.
         if let Some(saved_plan_reason) = saved_plans::reason(&planned)
             && !saved_plans::can_be_confirmed(confirmation.has_yes_flag, terminal)
         {
@@ -254,6 +262,7 @@ async fn run_after_plan(
                 None => saved_plans::refusal(&saved_plan_reason, NextCommand::deploy(), planned.plan_id()),
             });
         }
+        // With `--yes`, this point is reached only if the plan does not need to be saved after all.
         if confirmation.has_yes_flag {
             return deploy_and_print(client, input, config, terminal).await;
         }

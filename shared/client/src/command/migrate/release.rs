@@ -20,7 +20,7 @@ use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::root_stack_of;
-use cdkd_core::release::{ACCEPTED_BY, Deployed, HandBack};
+use cdkd_core::release::{ACCEPTED_BY, Deployed as DeployedMetadata, HandBack};
 use cdkd_core::run::guards::rules::saved_plan_rule_in_words;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, NextCommand};
@@ -33,7 +33,7 @@ use crate::account::connect;
 use crate::config::Config;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 use crate::deploy::saved_plans;
-use crate::deployed::{self, Existing, resources_of};
+use crate::deployed::{Deployed, Existing, resources_of};
 use crate::migrate::adopt::{Confirmation, plan_and_run};
 use crate::screen::follow::follow;
 use crate::screen::show;
@@ -93,7 +93,9 @@ impl Release {
                 .hint("use `--dry-run` to see what the release would do"));
         }
         let client = connect(config, terminal).await?;
-        let stack_finder = deployed::Deployed { client: &client, config, terminal };
+        // The arguments may be construct paths or patterns. Both cases below replace `self.stacks` by the names in AWS,
+        // and set `self.region`.
+        let stack_finder = Deployed { client: &client, config, terminal };
         if !self.resources.is_empty() {
             NamedStacks { stacks: self.stacks, region: self.region } = stack_finder.find().await?;
             return Box::pin(self.forget_resources(client, config, terminal)).await;
@@ -122,15 +124,17 @@ impl Release {
         // Collect all obstacles, so that one error lists them all.
         let plans: Vec<&HandBack> = plans.iter().collect();
         let consumers = remaining_consumers(client, stacks_to_forget.keys(), &keys).await?;
-        obstacles.extend(check_consumers(&consumers, self.alone, terminal).err());
+        obstacles.extend(refuse_or_warn_of_consumers(&consumers, self.alone, terminal).err());
         obstacles.extend(refuse_remaining_producers(client, plans.iter().copied(), &keys).await.err());
         obstacles.extend(client.obstacles_of_release(&plans, &self.recreate).await?);
         summary::refuse(obstacles)?;
 
-        // The destroys are prepared now, because the installation's rules must not refuse them after CloudFormation has imported.
-        // `hand_over` lets them proceed although stacks that stay with cdkd still import from the released ones.
+        // The destroys of step 2 are checked now. If a rule of the installation refused them only after step 1, both
+        // cdkd and CloudFormation would have the resources.
         let destroy_input = StartDestroy {
             retain_all: true,
+            // With `--alone`, stacks that stay with cdkd still import from the released stacks. This flag keeps these
+            // imports from refusing the destroy.
             hand_over: !consumers.is_empty(),
             plan_id: self.plan.clone(),
             started_by: show::caller_name(&client.caller).to_owned(),
@@ -150,8 +154,8 @@ impl Release {
         client.import_stacks_recreating(&plans, &self.recreate, show_status).await?;
         Box::pin(refuse_if_deployed_meanwhile(client, &planned_records)).await?;
 
-        // Step 2: cdkd forgets the stacks. Their attribute stores, the secrets in which cdkd keeps sensitive attributes, are looked up
-        // first, because only the state records name them.
+        // Step 2: cdkd forgets the stacks. An attribute store is a secret in which cdkd keeps sensitive attributes.
+        // Only the state records name the stores, so they are looked up before the records are deleted.
         let mut attribute_stores = Vec::new();
         for key in stacks_to_forget.keys() {
             attribute_stores
@@ -217,13 +221,12 @@ impl Release {
         destroy_input: &StartDestroy,
         terminal: &Terminal,
     ) -> Result<Vec<StartDestroy>> {
+        // The stacks are split into runs as `destroy` splits them: by region, if one of their names is also deployed in
+        // another region. Stacks of one region form one run anyway, so the list of all stacks is not needed for them.
         let mut all_recorded_stacks = BTreeSet::new();
-        // `runs` splits the stacks by region if one of their names is also recorded in another region. Stacks that
-        // share a region form one run anyway, so the recorded stacks are listed only if they do not.
         if self.region.is_none() {
             all_recorded_stacks.extend(client.stacks().await?.into_iter().map(|stack| stack.key));
         }
-        // The stacks are split into runs as `destroy` splits them.
         let stacks_per_run =
             Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record: all_recorded_stacks }
                 .into_destroy_runs();
@@ -245,8 +248,10 @@ impl Release {
         Ok(runs)
     }
 
-    /// Handles a run that needs the saved plan with this id: a dry run prints the id, and a real release fails unless a person can confirm
-    /// it.
+    /// Handles a destroy that the installation allows only through the saved plan `id`.
+    ///
+    /// A dry run prints the id. A real release goes on only if a person can be asked, as `release_stacks` does next.
+    /// Otherwise it fails, and the hint is the command with `--plan`.
     fn check_saved_plan(&self, run: &StartDestroy, id: &str, terminal: &Terminal) -> Result<()> {
         let message = saved_plan_rule_in_words(&run.stacks);
         if self.dry_run {
@@ -325,8 +330,9 @@ async fn refuse_if_deployed_meanwhile(
     Ok(())
 }
 
-/// Fails if a resource in `named_paths` shares its logical id with one that is not named. The run identifies resources by logical id in
-/// all of its stacks, so it would forget both.
+/// Fails if a resource in `named_paths` shares its logical id with a resource that is not named. For example, the
+/// stacks `Api` and `Web` both have a bucket `Files`, and the user names only `Api/Files`. The run gets only the
+/// logical id, and applies it to all its stacks, so it would forget both buckets.
 fn refuse_shared_logical_ids(named_paths: &[String], deployed_resources: &[DeployedResource]) -> Result<()> {
     let is_named =
         |resource: &DeployedResource| resource.path.as_ref().is_some_and(|path| named_paths.contains(path));
@@ -389,8 +395,8 @@ async fn refuse_lost_records_and_copies(client: &Client, keys: &[RecordKey]) -> 
     }
 }
 
-/// Fails if the installation's rules forbid the release, before CloudFormation imports anything. Returns the id of a saved plan if the
-/// rules require one. The check is a dry run of the destroy `destroy_input`, which is skipped if the installation has no such rules.
+/// Checks the installation's rules with a dry run of the destroy, and fails if they forbid it. Returns the id of a
+/// saved plan if the rules require one. The dry run is skipped if the installation has no such rules.
 async fn check_rules(
     client: &Client,
     destroy_input: &StartDestroy,
@@ -408,8 +414,8 @@ async fn check_rules(
         .await?;
     let planned = follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()?;
 
-    // Only two refusals count here: that of a rule, and that of a plan id that no longer matches. All others are
-    // ignored.
+    // Only two refusals count here: that of a rule, and that of an id in `--plan` that no longer matches. All others
+    // are ignored.
     for refusal in &planned.view.destroy.refusals {
         if refusal.code == Code::RefusedByRule.name() || refusal.code == Code::PlanOutdated.name() {
             return Err(refusal.clone().into());
@@ -429,15 +435,17 @@ async fn remaining_consumers(
     for key in not_yet_forgotten {
         let (consumers, _) = client.consumers(key).await?;
         for Consumer { stack, region, .. } in consumers {
-            // A stack without a state record belongs to CloudFormation, and keeps importing as before.
+            // A consumer without a state record belongs to CloudFormation, and keeps importing as before.
             let record = client.record(&RecordKey::parse(&stack, &region)?).await;
-            // Nested stacks are released with their parents.
-            let (stack, _) = StackPath::split_stack_name(&stack);
-            let is_same_stack =
-                |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
             let is_managed_by_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
-            if is_managed_by_cdkd && !all_released.iter().any(is_same_stack) {
-                remaining_consumers.insert(stack.to_owned());
+
+            // A nested stack, such as `Api~Network`, is released with its root stack.
+            let (root_stack, _) = StackPath::split_stack_name(&stack);
+            let is_released_too = all_released
+                .iter()
+                .any(|key| key.stack.as_str() == root_stack && key.region.as_str() == region);
+            if is_managed_by_cdkd && !is_released_too {
+                remaining_consumers.insert(root_stack.to_owned());
             }
         }
     }
@@ -445,7 +453,11 @@ async fn remaining_consumers(
 }
 
 /// Refuses a release while `remaining_consumers` import from the released stacks. With `--alone`, it only warns.
-fn check_consumers(remaining_consumers: &[String], alone: bool, terminal: &Terminal) -> Result<()> {
+fn refuse_or_warn_of_consumers(
+    remaining_consumers: &[String],
+    alone: bool,
+    terminal: &Terminal,
+) -> Result<()> {
     if remaining_consumers.is_empty() {
         return Ok(());
     }
@@ -479,9 +491,9 @@ async fn refuse_remaining_producers(
     plans: impl Iterator<Item = &HandBack>,
     all_released: &[RecordKey],
 ) -> Result<()> {
-    // This `Deployed` is the metadata of an import template: what cdkd has deployed. Its `needs` are the stacks from which it imports.
-    let deployed = plans.filter_map(|plan| Deployed::from_template(&plan.template));
-    let producers: BTreeSet<RecordKey> = deployed.flat_map(|deployed| deployed.needs).collect();
+    // The metadata of an import template lists the stacks from which the stack imports values (`needs`).
+    let metadata = plans.filter_map(|plan| DeployedMetadata::from_template(&plan.template));
+    let producers: BTreeSet<RecordKey> = metadata.flat_map(|metadata| metadata.needs).collect();
     for producer in producers.iter().filter(|producer| !all_released.contains(producer)) {
         match client.record(producer).await {
             // The producer is already a CloudFormation stack.

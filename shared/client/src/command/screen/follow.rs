@@ -69,7 +69,7 @@ pub struct Ended {
     pub result: Value,
     /// `result` as typed fields. It is empty if `result` has an unexpected form.
     pub view: ResultView,
-    /// The plan of a dry run as text.
+    /// The plan of a dry run, as the text that the run has written. `stack_plans` has the same plan as data.
     pub plan: Option<String>,
     /// Why the run has failed, or `None` if it has succeeded.
     pub error: Option<Error>,
@@ -126,7 +126,8 @@ impl Ended {
         self.text_with(self.remarks(terminal), terminal)
     }
 
-    /// Returns the plan as text, without the closing verdict and the command that deploys it, because a question or an error follows.
+    /// Returns the plan as text, for a command that goes on with a question or an error. So the text leaves out the
+    /// number of refusals, the command that deploys the plan, and the notice that a saved plan is needed.
     pub fn plan_to_approve(&self, terminal: &Terminal) -> String {
         let mut notices = self.view.notices.clone();
         notices.retain(|notice| !saved_plans::is_notice(notice));
@@ -153,10 +154,11 @@ impl Ended {
         report_in(self.stack_plans(), Remarks { notices, warnings, ..remarks }, terminal.width())
     }
 
-    /// Whether the run was only a plan, or was refused for what its plan would do, as for lack of an approval. The command may then ask the
-    /// user and start another run.
+    /// Whether the command may go on to ask the user, and then start another run. That is so after a successful dry
+    /// run, and after a run that was refused for what its plan would do, such as for lack of an approval.
     fn leads_to_question(&self) -> bool {
-        self.error.as_ref().map_or(self.plan.is_some(), is_explained_by_plan)
+        let is_dry_run = self.plan.is_some();
+        self.error.as_ref().map_or(is_dry_run, is_explained_by_plan)
     }
 
     /// Returns the plan of a destroy as text. The plan id is left out, because the notices already say how to use it.
@@ -201,8 +203,8 @@ pub async fn follow_with_construct_paths(
     Box::pin(follow_as(Follower::Starter, client, execution, construct_paths, terminal)).await
 }
 
-/// Like [`follow`], for a run that another command has started. In a CI job, a signal therefore does not remove the run
-/// from the queue.
+/// Like [`follow`], for a run that another command has started, as in `logs`. If a CI job that has started a waiting
+/// run is stopped, the run is removed from the queue. Stopping an onlooker does not remove the run.
 pub async fn follow_as_onlooker(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
     Box::pin(follow_as(Follower::Onlooker, client, execution, Constructs::default(), terminal)).await
 }
@@ -228,8 +230,8 @@ async fn follow_as(
         constructs: construct_paths,
         ..RunDisplay::default()
     };
-    // A tentative run, such as the plan before a deploy, may be followed by another. Its id is held back until it shows progress, waits in
-    // line, or ends without leading to a question.
+    // A command should show only one run id. But a tentative run, such as the plan before a deploy, may be followed by
+    // a second run. So its id is printed only if it shows progress, waits in line, or ends without a question.
     if !terminal.is_for_tentative_run() {
         run_display.print_heading(terminal);
     }
@@ -250,7 +252,7 @@ async fn follow_as(
     if !ended.leads_to_question() {
         run_display.print_heading(terminal);
     }
-    // A run that ended before its stacks were read has not had its construct paths read either.
+    // `read_progress` reads the construct paths together with the list of stacks. A quick run may end before that.
     if run_display.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
         run_display.constructs.stacks.extend(read_constructs(client, &folder).await.stacks);
     }
@@ -315,7 +317,7 @@ async fn show_progress(
             last_stack_check = Instant::now();
         }
 
-        terminal.status(&run_display.status(began.elapsed(), terminal));
+        terminal.status(&run_display.live_display(began.elapsed(), terminal));
         tokio::time::sleep(poll_interval(began).max(PROGRESS_INTERVAL)).await;
     }
 }
@@ -378,7 +380,7 @@ pub async fn stacks_of_run(client: &Client, folder: &str) -> Result<Option<Vec<S
     Ok(config_of_run(client, folder).await?.as_ref().and_then(stacks_in))
 }
 
-/// Returns the alarms that a run watches, if it does.
+/// Returns the rollback alarms in `run.json`, or `None` if it has none. A dry run monitors no alarms.
 fn watched_alarms(config: &Value) -> Option<RollbackTriggers> {
     if config["run"]["dryRun"] == true {
         return None;
@@ -394,7 +396,8 @@ fn note_on_alarms(config: &Value) -> Option<String> {
         .then(|| format!("after making its changes, the deploy monitors its rollback alarms for {time}"))
 }
 
-/// Returns the warnings that a run writes before its first change, or `None` until it has. They name what an alarm cannot roll back.
+/// Returns the warnings in `prepared.json`, or `None` until the run has written that document. For a run with rollback
+/// alarms, the warnings name the changes that an alarm cannot roll back.
 async fn warnings_of_plan(client: &Client, folder: &str) -> Result<Option<Vec<String>>> {
     let Some(document) = client.document(&format!("{folder}/prepared.json")).await? else { return Ok(None) };
     let stacks = serde_json::from_slice::<Prepared>(&document).map(|prepared| prepared.stacks);
@@ -424,31 +427,32 @@ pub async fn steps_of_ended(
     lines
 }
 
-/// Reads `progress.json` of each stack. It also adds to `run_display` what is still missing there: the list of stacks, construct paths and
-/// notes.
+/// Returns the `progress.json` of each stack that has one, with the stack as `name/region`.
+///
+/// The function also reads what `run_display` still lacks in order to print the progress: the list of stacks, the
+/// construct paths, and the notes about rollback alarms.
 async fn read_progress(
     client: &Client,
     folder: &str,
     run_display: &mut RunDisplay,
 ) -> Result<Vec<(String, Progress)>> {
-    let RunDisplay { stacks, constructs: construct_paths, unprinted_notes, awaits_warnings, .. } =
-        run_display;
+    let RunDisplay { stacks, constructs, unprinted_notes, has_unread_alarm_warnings, .. } = run_display;
     if stacks.is_none() {
         // The run writes `run.json` only once it has selected its stacks. This function is called at each poll, so it
         // tries again until `stacks` is known.
         let config = config_of_run(client, folder).await?;
         unprinted_notes.extend(config.as_ref().and_then(note_on_alarms));
-        *awaits_warnings = config.as_ref().and_then(watched_alarms).is_some();
+        *has_unread_alarm_warnings = config.as_ref().and_then(watched_alarms).is_some();
         let selected_stacks = config.as_ref().and_then(stacks_in);
         if selected_stacks.is_some() {
-            construct_paths.stacks.extend(read_constructs(client, folder).await.stacks);
+            constructs.stacks.extend(read_constructs(client, folder).await.stacks);
         }
         *stacks = selected_stacks
             .map(|listed| listed.iter().map(|stack| format!("{}/{}", stack.stack, stack.region)).collect());
     }
-    if *awaits_warnings && let Some(warnings) = warnings_of_plan(client, folder).await? {
+    if *has_unread_alarm_warnings && let Some(warnings) = warnings_of_plan(client, folder).await? {
         unprinted_notes.extend(warnings);
-        *awaits_warnings = false;
+        *has_unread_alarm_warnings = false;
     }
 
     let mut progress_of_stacks = Vec::<(String, Progress)>::new();
@@ -461,6 +465,7 @@ async fn read_progress(
         }
     }
 
+    // A deleted resource is no longer in the template, so its construct path has to come from the plan.
     for (stack, progress) in &progress_of_stacks {
         let running = progress.running.iter().filter(|step| step.operation == Some(Work::Delete));
         let mut deleted = deleted_ids(&progress.ended, &progress.failed);
@@ -484,8 +489,8 @@ struct StepKey {
     started: Timestamp,
 }
 
-/// Identifies the announcement of a slow step. A step can be announced twice: once while it waits for AWS to finish an
-/// earlier change, such as that of a cancelled deploy (`awaits_service`), and once while it does not.
+/// Identifies the announcement of a slow step. For example, a step first waits for AWS to finish the change of a
+/// cancelled deploy (`awaits_service`), and then makes a slow change of its own. Each phase is announced once.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SlowStepKey {
     step: StepKey,
@@ -498,19 +503,19 @@ struct StepLine {
     text: String,
 }
 
-/// What is known about a run so far, and what was printed of it.
+/// What is known about a run so far, and what was printed of it. All fields name a stack as `name/region`.
 #[derive(Default)]
 struct RunDisplay {
-    /// The name of the run, as other commands take it.
+    /// The short id of the run, for the command `cancel` that a slow step suggests.
     run: String,
     /// The line with the id of the run, until it is printed.
     heading: Option<String>,
-    /// The stacks as `name/region`, which is also their subfolder, once they are known.
+    /// The stacks of the run, or `None` until `run.json` is read. `name/region` is also the subfolder of a stack.
     stacks: Option<Vec<String>>,
     /// Notes about the whole run that are not printed yet.
     unprinted_notes: Vec<String>,
-    /// Whether the run monitors alarms, and its warnings about them have not been read yet.
-    awaits_warnings: bool,
+    /// Whether the run has rollback alarms, and the warnings in its `prepared.json` have not been read yet.
+    has_unread_alarm_warnings: bool,
     /// The latest `progress.json` of each stack.
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
@@ -604,9 +609,9 @@ impl RunDisplay {
     async fn read_deleted_paths(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
         // `name` returns the logical id itself for a resource whose path is unknown.
         let lacks_path = ids.iter().any(|id| self.constructs.name(stack, id) == *id);
-        // Nothing is read if all paths are known, or if the plan was read before. Nor is it read if the run has no
-        // construct paths at all, as with templates that CDK has not written.
-        if !lacks_path || self.constructs.stacks.is_empty() || self.stacks_with_read_plan.contains(stack) {
+        // If the run has no construct paths at all, as with templates that CDK has not written, the plan is not read.
+        let has_construct_paths = !self.constructs.stacks.is_empty();
+        if !lacks_path || !has_construct_paths || self.stacks_with_read_plan.contains(stack) {
             return;
         }
         let document = client.document(&format!("{folder}/{stack}/plan.json")).await.ok().flatten();
@@ -743,7 +748,7 @@ impl RunDisplay {
     }
 
     /// Returns the live display: the steps in progress, oldest first, and a last line with the overall progress.
-    fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
+    fn live_display(&self, elapsed: Duration, terminal: &Terminal) -> String {
         let now = now();
         let steps = self
             .progress
@@ -776,7 +781,8 @@ impl RunDisplay {
 
         let name = self.constructs.name(stack, &step.address);
         let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
-        // The reason is shown at once for a wait on a service, and otherwise only when the step is overdue.
+        // A wait for an earlier change in AWS is explained at once. Any other wait, such as for the handler of a custom
+        // resource, is normal, and is explained only when the step is overdue.
         let is_overdue = took > expected.max(SHORTEST_OVERDUE_STEP);
         if (step.awaits_service || is_overdue)
             && let Some(reason) = reason_for_waiting(step, &self.run)
@@ -933,7 +939,7 @@ mod tests {
         );
 
         view.progress.insert("Web/eu-west-1".to_owned(), first);
-        let shown = view.status(Duration::from_secs(62), &plain);
+        let shown = view.live_display(Duration::from_secs(62), &plain);
         assert!(shown.contains("  Db  AWS::RDS::DBInstance\n"), "{shown}");
         assert!(shown.ends_with("2 of 3 steps done after 1 min 2 s"), "{shown}");
     }

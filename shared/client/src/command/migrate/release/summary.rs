@@ -28,6 +28,8 @@ impl<'p> Summary<'p> {
         let mut risky_custom_resources = plan.recreated_custom_resources();
         if !risky_custom_resources.is_empty() {
             let record = client.record(&plan.key).await?;
+            // The type and the recorded properties show whether a second `Create` is harmless. A resource that is not
+            // in the state record counts as risky.
             risky_custom_resources.retain(|resource| {
                 let state = record.view(&resource.logical_id);
                 state.is_none_or(|state| {
@@ -38,10 +40,12 @@ impl<'p> Summary<'p> {
         Ok(Self { plan, effects: Effects::from_template(&plan.template), risky_custom_resources })
     }
 
+    /// Returns the number of imported resources, and a section for each kind of side effect.
     pub fn text(&self) -> String {
         let Self { plan, effects, .. } = self;
-        // The metadata of the import template says what cdkd has deployed. Its `moved` resources are in other CloudFormation stacks now,
-        // and join this stack after the first import.
+        // The metadata of the import template says what cdkd has deployed. Its `moved` resources are in other
+        // CloudFormation stacks now, such as the stack through which cdkd manages a single resource. They join this
+        // stack after the first import, and count as imported too.
         let deployed = Deployed::from_template(&plan.template).unwrap_or_default();
         let count = plan.imported.len() + deployed.moved.len();
 
@@ -55,6 +59,8 @@ impl<'p> Summary<'p> {
         add_section("and creates these again", self.created_again_lines());
         add_section("It changes these", self.changed_resource_lines(&deployed));
 
+        // A live setting differs from the app, such as the `VisibilityTimeout` of a queue that was changed by hand. The
+        // release either resets it, or keeps it until the next `cdk deploy` (`is_kept`).
         let (reset_later, reset_now): (Vec<_>, Vec<_>) =
             effects.live_settings.iter().partition(|setting| setting.is_kept);
         for (heading, settings) in [
@@ -90,8 +96,8 @@ impl<'p> Summary<'p> {
     /// Returns a line for each change that the release makes to an imported resource.
     fn changed_resource_lines(&self, deployed: &Deployed) -> Vec<String> {
         let mut changed = Vec::new();
-        // The "recreated servers" are the EC2 resources whose user data the release changes. They are imported, and AWS
-        // may then replace or restart their instances.
+        // The release changes the user data of these instances, groups and launch templates, because the user data
+        // names a CloudFormation stack that cdkd has used. AWS may then replace or restart the instances.
         for server in self.plan.recreated_servers() {
             changed.push(format!(
                 "~ {}  gets other user data  ! may replace or restart its servers",
@@ -101,6 +107,7 @@ impl<'p> Summary<'p> {
         for place in &self.effects.new_stack_id {
             changed.push(format!("~ {place}  gets another `AWS::StackId`"));
         }
+        // These are statements for AWS services in the live policy of an ECR repository, which the app lacks.
         for added in AddedStatements::from_template(&deployed.template) {
             changed.push(format!(
                 "~ {}  briefly loses the policy statements that AWS has added; the release puts them back",
@@ -116,11 +123,11 @@ impl<'p> Summary<'p> {
         for (id, type_name) in &self.plan.anew {
             let risky_resource =
                 self.risky_custom_resources.iter().find(|resource| resource.logical_id == *id);
+            // For example, cdkd deploys an `AWS::IAM::Policy` as one part for each role, user or group.
+            let is_policy_in_parts = is_expanded(type_name);
             let effect = if risky_resource.is_some() {
                 "gets a second `Create` request, and may return different values  ! may lose data"
-            } else if is_expanded(type_name) {
-                // These are types such as `AWS::IAM::Policy`, which cdkd deploys in parts. The new policy has the same name, and takes the
-                // place of the old one.
+            } else if is_policy_in_parts {
                 "replaces the existing policy of the same name, without an interruption"
             } else if is_custom(type_name) {
                 "gets a second `Create` request, which is known to do no harm"
@@ -174,8 +181,10 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     sentences.join(" ")
 }
 
-/// Fails if there are obstacles, and lists them all. The user can accept some with a flag such as `--alone`, which their detail
-/// `ACCEPTED_BY` names. The hint repeats the command with these flags.
+/// Fails if there are obstacles, with one error that lists them all.
+///
+/// The user can accept some obstacles with a flag, such as `--alone` for consumers that stay with cdkd. Such an
+/// obstacle has its flag in the detail `ACCEPTED_BY`. The hint repeats the user's command with these flags added.
 pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
     let mut accepting_flags: Vec<String> = Vec::new();
     let mut has_obstacle_without_flag = false;
@@ -210,7 +219,8 @@ fn command_with(flags: &[String]) -> NextCommand {
     let mut words: Vec<String> =
         std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
 
-    // The values of the flags are quoted for a shell already.
+    // The flags go before a `--`, after which they would be read as stacks. Their values are already quoted for a
+    // shell, so `split_words` turns them back into plain words.
     let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
     words.splice(end_of_flags..end_of_flags, split_words(&flags.join(" ")));
     NextCommand::as_typed(words.iter().map(String::as_str))
