@@ -1,8 +1,11 @@
-//! Repairs the recorded attributes of custom resources that version 0.1.0 has stored wrongly: credentials in plain text, and
-//! references to secrets in object keys, where nothing resolves them.
+//! Repairs two kinds of damage that version 0.1.0 has left in the recorded attributes of custom resources:
 //!
-//! A deploy or a scrub *conceals* such a credential: it moves the value to Secrets Manager, and records a reference instead. The
-//! resources that use the attribute get the same reference, so that the next plan does not see a change.
+//! - A credential is *exposed*: it is recorded in plain text.
+//! - An object key is *hidden*: a reference to a secret has taken its place, and nothing resolves references in keys.
+//!   For example, a `CfnJson` builds the condition of a trust policy, whose key has the issuer of an OIDC provider.
+//!
+//! A deploy or a scrub *conceals* an exposed credential: it moves the value to Secrets Manager, and records a reference
+//! instead. The resources that use the attribute get the same reference, so that the next plan does not see a change.
 //!
 //! A repair takes these steps:
 //!
@@ -35,7 +38,7 @@ fn needs_repair(state: &ResourceState) -> bool {
 }
 
 /// Infers from the record how the template uses each plaintext credential of a resource: whether it is part of a resource name, and
-/// whether it is split into pieces.
+/// whether it is split into pieces. The result is empty if the record does not have the resource.
 pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttribute> {
     let entry = record.resource_states().find(|(_, other)| other.is_same_resource(state));
     let Some((address, _)) = entry else { return Vec::new() };
@@ -46,7 +49,8 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
 
     let mut uses = Vec::new();
     for (name, credential) in state.exposed_credentials() {
-        // AWS shows a name to everybody, so a credential in one stays plain text.
+        // AWS shows the name of a resource to everybody. A value that is part of a bucket's name, for example, is
+        // therefore no secret, and stays in plain text.
         let is_in_name = strings(&resource_names).any(|text| text.contains(&credential));
         uses.push(UsedAttribute {
             visibility: if is_in_name { Visibility::Plain } else { Visibility::Secret },
@@ -71,6 +75,8 @@ fn dependent_values(record: &Record, address: &ResourceAddress) -> Value {
 
 /// Returns the characters at which the template may split a credential with `Fn::Split`. If a dependent has only
 /// `s3cr3t` of the credential `admin:s3cr3t`, the result is `:`. It is empty if no piece appears alone.
+///
+/// The record does not say which delimiter the template uses, so every character but letters and digits is returned.
 fn possible_delimiters(credential: &str, dependent_values: &Value) -> BTreeSet<String> {
     let mut pieces = credential.split(|character: char| !character.is_alphanumeric());
     let is_split = pieces.any(|piece| appears_alone(piece, credential, dependent_values));
@@ -92,8 +98,11 @@ fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
     state.depends_on().any(|dependency| dependency == address)
 }
 
-/// Returns the changes that record the repaired attributes of a resource, and put the same references into its dependents.
-/// `concealed` has the attributes with a reference in place of each credential.
+/// Returns the changes that record the repaired attributes of the custom resource at `address`. `concealed` has these
+/// attributes, with a reference in place of each credential.
+///
+/// The changes also put the references into the dependents. For example, a function has the credential in an
+/// environment variable, and its recorded properties get the reference.
 pub fn with_concealed_attributes(
     before: &Record,
     address: &ResourceAddress,
@@ -119,14 +128,15 @@ pub fn with_concealed_attributes(
         changes.extend(dependent.changes_to_store(repaired));
     }
 
-    // A Lambda version or an API deployment records a digest of the resources that it has captured. The new references
-    // change that digest, so it is renewed, or the next plan would take the snapshot for outdated.
+    // A snapshot, such as a Lambda version, records a digest of the function that it has captured. A new reference in
+    // the function's properties changes that digest. Without a renewed digest, the version would look outdated.
     let mut after = before.clone();
     for change in &changes {
         change.apply(&mut after);
     }
-    let every_resource_stays = |_: &ResourceAddress| true;
-    changes.extend(keep_snapshots_current(before, &after, &every_resource_stays));
+    // The repair has no template, so it assumes that the template still has every recorded resource.
+    let is_in_template = |_: &ResourceAddress| true;
+    changes.extend(keep_snapshots_current(before, &after, &is_in_template));
     changes
 }
 
@@ -137,25 +147,27 @@ struct AttributeText {
     text: String,
 }
 
+/// Returns every text in the attributes of a resource, at any depth.
 fn attribute_texts(state: &ResourceState) -> Vec<AttributeText> {
-    // `edit_texts` only serves to walk over a copy here.
     let name_of_root = "";
     let mut texts = Vec::new();
+    // `edit_texts` knows the name of each text. It visits a copy of the attributes here, and changes nothing.
     edit_texts(name_of_root, &mut state.attributes().into(), &mut |name, text| {
         texts.push(AttributeText { name: name.to_owned(), text: text.clone() });
     });
     texts
 }
 
-/// Replaces each of the old texts in `value` with what the attribute of the same name has now.
+/// Replaces each of the old texts in `value` with what the attribute of the same name has now. For a credential, that
+/// is its reference. Any other attribute still has its old text, so replacing it changes nothing.
 fn replace_old_texts(value: &mut Value, old_texts: &[AttributeText], new_attributes: &Value) {
     // The type only selects aliases for attributes, and custom resources have none.
     let no_type_name = "";
     let mut replace = |text: &mut String| {
         for old in old_texts {
-            if let Some(Value::String(reference)) = schema::attribute(no_type_name, new_attributes, &old.name)
+            if let Some(Value::String(new_text)) = schema::attribute(no_type_name, new_attributes, &old.name)
             {
-                *text = replace_credential(text, &old.text, reference);
+                *text = replace_credential(text, &old.text, new_text);
             }
         }
     };

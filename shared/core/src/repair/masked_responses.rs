@@ -24,14 +24,17 @@ use crate::state::{Record, ResourceState};
 use crate::template::Template;
 use crate::value::Node;
 
-/// Recovers the masked responses in a stack, and adds each to `restored_responses`, which the deploy records. A
-/// response without a secret is also put into the record in memory at once.
+/// Restores the masked responses of all custom resources in a stack.
+///
+/// Each response is added to `stack.restored_responses`, which the stored plan passes on to the deploy. A response
+/// without references to secrets is also put into the record in memory, so that the plan already uses its values.
 pub(super) fn restore_all(stack: &mut UnplannedStack) {
     let addresses: Vec<ResourceAddress> = stack.record.addresses().cloned().collect();
 
     for address in addresses {
         let template = stack.deployed.templates.get(&address.stack());
-        let Some(Recovery { response, repaired_state }) = recover_response(&address, &stack.record, template)
+        let Some(Restoration { response, repaired_state }) =
+            restore_response(&address, &stack.record, template)
         else {
             continue;
         };
@@ -44,18 +47,18 @@ pub(super) fn restore_all(stack: &mut UnplannedStack) {
     }
 }
 
-/// The recovered response of one resource.
-struct Recovery {
+/// The restored response of one resource.
+struct Restoration {
     response: RestoredResponse,
-    /// The resource state with the restored attributes. It is `None` if these contain a secret.
+    /// The resource state with the restored attributes. It is `None` if an attribute refers to a secret.
     repaired_state: Option<ResourceState>,
 }
 
-fn recover_response(
+fn restore_response(
     address: &ResourceAddress,
     record: &Record,
     template: Option<&Template>,
-) -> Option<Recovery> {
+) -> Option<Restoration> {
     let restored = restored_attributes(address, record, template)?;
     let mut state = record.resource(address)?;
     let response = RestoredResponse::new(&state, &restored);
@@ -64,9 +67,9 @@ fn recover_response(
         && let Value::Object(attributes) = restored.into_preview()
     {
         state.set_attributes(attributes);
-        return Some(Recovery { response, repaired_state: Some(state) });
+        return Some(Restoration { response, repaired_state: Some(state) });
     }
-    Some(Recovery { response, repaired_state: None })
+    Some(Restoration { response, repaired_state: None })
 }
 
 /// A recorded value that may use an attribute, with the expression of the deployed template from which it was computed.
@@ -76,8 +79,8 @@ struct PossibleUse<'u> {
     recorded: &'u Value,
 }
 
-/// Returns the attributes of a resource with their masks resolved, or `None` if nothing could be restored. `template`
-/// is the deployed template of the stack that the resource is in, if it is known.
+/// Returns the attributes of a resource with the original texts in place of masked ones, or `None` if no original was
+/// found. `template` is the deployed template of the stack that the resource is in, if it is known.
 fn restored_attributes(
     address: &ResourceAddress,
     record: &Record,
@@ -135,14 +138,17 @@ fn possible_uses<'u>(
     uses
 }
 
-/// Restores the masked strings in a value. `get_att` is the `Fn::GetAtt` that returns the value. An item of a list or an object
-/// has no such expression.
+/// Restores the masked strings in a value. A string whose original is not found keeps its mask. `get_att` is the
+/// `Fn::GetAtt` that returns the value, if the value is a whole attribute.
 fn restore_masks(value: &Value, get_att: Option<&Value>, uses: &[PossibleUse<'_>]) -> Node {
+    // `get_att` returns the whole list or object, so the items and members are searched for by their patterns alone.
+    let no_get_att = None;
+    let restore_part = |part: &Value| restore_masks(part, no_get_att, uses);
     match value {
-        Value::Array(items) => Node::List(items.iter().map(|item| restore_masks(item, None, uses)).collect()),
-        Value::Object(members) => Node::Map(
-            members.iter().map(|(key, member)| (key.clone(), restore_masks(member, None, uses))).collect(),
-        ),
+        Value::Array(items) => Node::List(items.iter().map(restore_part).collect()),
+        Value::Object(members) => {
+            Node::Map(members.iter().map(|(key, member)| (key.clone(), restore_part(member))).collect())
+        }
         Value::String(text) if has_mask(text) => match find_original(&Pattern::new(text), get_att, uses) {
             Some(original_text) => Node::Text(stored_pieces(original_text)),
             None => Node::literal(value),
@@ -160,7 +166,8 @@ fn find_original<'u>(
     let mut found_texts: Vec<&str> =
         uses.iter().flat_map(|possible_use| possible_use.texts_produced_by(get_att)).collect();
     if found_texts.is_empty() {
-        // No use can be traced to the expression, so search all recorded strings for the pattern.
+        // For example, the template uses the attribute in an `Fn::Sub`, or the template is not known. So all recorded
+        // strings are searched. That finds `api.***.org`, but not `***.org`, because the start of a match is unknown.
         found_texts = uses
             .iter()
             .flat_map(|possible_use| json::strings(possible_use.recorded))
@@ -170,23 +177,25 @@ fn find_original<'u>(
 
     found_texts.retain(|text| pattern.matches(text) && !hides_its_value(text));
 
-    // Plain text is preferred, because the secret of a reference may have been rotated since.
     let (plain, with_references): (BTreeSet<&str>, BTreeSet<&str>) =
         found_texts.into_iter().partition(|text| Pattern::new(text).gap_count() == 0);
-    // The exception is an attribute that is only `***`. A response with `NoEcho` is recorded in that way on purpose,
-    // and a plain text would then come from an earlier response.
+    // A plain text is preferred, because the secret behind a reference may have been rotated since the response.
+    // The exception is an attribute that is only `***`. A response with `NoEcho` is recorded in that way on purpose.
+    // A plain text in a dependent would then come from an earlier response, so only a reference is accepted.
     let is_only_mask = !pattern.has_text();
     let candidates = if plain.is_empty() || is_only_mask { with_references } else { plain };
     if candidates.len() == 1 { candidates.first().copied() } else { None }
 }
 
-/// Whether a text has a mask, or a reference to cdkd's store of secret attributes.
+/// Whether a text has a mask, or a reference to cdkd's store of secret attributes. Such a text fits the pattern as a
+/// stand-in for the attribute, and does not tell what the handler has returned.
 fn hides_its_value(text: &str) -> bool {
     has_mask(text) || store_named_in(text).is_some()
 }
 
 impl<'u> PossibleUse<'u> {
-    /// Returns the recorded texts that `get_att` has produced, wherever it stands alone or between literals in an `Fn::Join`.
+    /// Returns the recorded texts that `get_att` has produced, by walking the expression and the recorded value side by
+    /// side. `get_att` is recognized where it is a whole value, or stands between literals in an `Fn::Join`.
     fn texts_produced_by(&self, get_att: Option<&Value>) -> Vec<&'u str> {
         let mut texts = Vec::new();
         match (self.expression, self.recorded) {

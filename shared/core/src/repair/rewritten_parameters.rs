@@ -26,11 +26,12 @@ pub fn with_original_parameters(
     deployed: &Revision,
     inputs: &StackInputs,
 ) -> Result<Option<Record>> {
-    let parameter_inputs = &inputs.config.parameters;
+    let given_parameters = &inputs.config.parameters;
     let Some(mut recorded_deploy) = record.deploy() else { return Ok(None) };
 
-    // The recorded values are not used if the run ignores them, or if a rollback has `restored` those of an earlier revision.
-    if parameter_inputs.ignores_previous || parameter_inputs.restored.is_some() {
+    // A rollback uses the parameter values of an earlier revision instead of the recorded values.
+    let is_rollback = given_parameters.restored.is_some();
+    if given_parameters.ignores_previous || is_rollback {
         return Ok(None);
     }
     if !recorded_deploy.parameters.values().any(is_rewritten) {
@@ -39,12 +40,12 @@ pub fn with_original_parameters(
 
     let current_template = top_level_template(inputs);
     for (name, value) in &mut recorded_deploy.parameters {
-        // Only a value that the deploy reuses is repaired: one without `NoEcho` that neither the input of the run nor
-        // the manifest of the assembly gives.
+        // A value from the input of the run or from the manifest of the assembly takes the place of the recorded value,
+        // which then needs no repair. The value of a `NoEcho` parameter is hidden on purpose.
         let is_declared_plain =
             inputs.template.parameters.get(name).is_some_and(|declared| !declared.no_echo);
         let is_given =
-            parameter_inputs.run.contains_key(name) || parameter_inputs.manifest.contains_key(name);
+            given_parameters.run.contains_key(name) || given_parameters.manifest.contains_key(name);
         let reuses_plain_value = is_declared_plain && !is_given;
         if reuses_plain_value && is_rewritten(value) {
             *value = original_value(&inputs.template.stack, name, value, deployed, &current_template)?;
@@ -68,7 +69,8 @@ fn is_rewritten(value: &Value) -> bool {
     json::strings(value).any(|text| Pattern::new(text).gap_count() > 0)
 }
 
-/// Recovers the value of a parameter, or returns the recorded one. `current_template` is the template of the current deploy.
+/// Looks for the original value of a rewritten parameter, first in the revision and then in the current template.
+/// If neither has it, this returns the `recorded` value, or fails if that value may change the result of a condition.
 fn original_value(
     stack: &str,
     name: &str,
@@ -76,20 +78,22 @@ fn original_value(
     deployed: &Revision,
     current_template: &Value,
 ) -> Result<Value> {
-    // That scrub did not rewrite short words in the revision, so its saved parameters may still have the original.
+    // The scrub did not rewrite short words in the revision, so the revision may still have the original value.
     if let Some(value) = deployed.parameters.get(name).filter(|value| !is_rewritten(value)) {
         return Ok(value.clone());
     }
 
     // Otherwise the scrub may have rewritten the same text in the saved template, for example in a `Default` or a
     // condition. The current template then has the original text in that place.
-    let Some(saved_template) = deployed.templates.get("") else { return Ok(recorded.clone()) };
+    let top_level_path = "";
+    let Some(saved_template) = deployed.templates.get(top_level_path) else { return Ok(recorded.clone()) };
     if let Some(original) = original_in_current_template(name, recorded, saved_template, current_template) {
         return Ok(original.clone());
     }
 
-    // The original is unknown. If the saved conditions contain the rewritten value and the current ones do not, a
-    // condition that was true may now be false, and resources could be deleted.
+    // The original is unknown. For example, the scrub has rewritten `prod` both in the parameter and in the saved
+    // condition `Env == prod`. The current template has `prod` again, which does not equal the rewritten parameter.
+    // The condition would turn false, and the deploy would delete the resources that have this condition.
     if conditions_contain(saved_template, recorded) && !conditions_contain(current_template, recorded) {
         let message = format!(
             "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
@@ -114,7 +118,8 @@ fn original_in_current_template<'t>(
         (&saved_template["Conditions"], &current_template["Conditions"]),
     ];
 
-    // An undecided pointer leads to a text that differs between the two templates only by a mask or a reference.
+    // An undecided pointer leads to two texts that differ, but may stand for the same value. For example, `/Default`
+    // leads to a reference to a secret in the saved template, and to `prod` in the current template.
     for (saved_section, current_section) in sections {
         for pointer in undecided_pointers(saved_section, current_section) {
             if saved_section.pointer(&pointer) == Some(recorded)

@@ -58,8 +58,8 @@ fn subject(permission: &WidenedPermission) -> String {
     }
 }
 
-/// Names to whom a statement applies: the identities that have the policy, or else its principals, or else the resource that
-/// declares it.
+/// Names to whom a statement applies. For an IAM policy, these are the roles, users and groups that have the policy.
+/// For a bucket policy, they are the principals of the statement. Without either, the declaring resource is named.
 fn subject_of_statement(permission: &WidenedPermission) -> String {
     let mut names = holder_names(&permission.who, &permission.who_paths);
     if names.is_empty() {
@@ -92,11 +92,12 @@ fn predicate(permission: &WidenedPermission) -> String {
 }
 
 fn actions_and_location(permission: &WidenedPermission) -> String {
-    format!("{}{}", actions_in_words(permission.new_part()), policy_location_in_words(permission))
+    format!("{}{}", actions_and_scope_in_words(permission.new_part()), policy_location_in_words(permission))
 }
 
 /// Returns the list that a permission's sentence usually ends with, such as its resources. `grantees.rs` merges two
-/// permissions that differ only in this list. An empty list means that the sentence has nothing to merge.
+/// permissions that differ only in this list. For example, "may s3:GetObject on A" and "may s3:GetObject on B" have the
+/// objects `A` and `B`. An empty list means that the sentence has nothing to merge.
 pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     match permission.change {
@@ -135,15 +136,16 @@ fn resources_with_policy(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     let resources = as_texts(&content["Resource"]).join(" ");
     let mut holders = holder_names(&permission.on, &permission.on_paths);
-    let applies_to_own_resource =
-        content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str());
+    let names_no_specific_resource = resources.is_empty() || resources == "*";
+    let applies_to_own_resource = content.get("Principal").is_some() && names_no_specific_resource;
     if holders.is_empty() && applies_to_own_resource {
         holders.push(permission.name().to_owned());
     }
     holders
 }
 
-/// Returns the end of a sentence that says which resources have the policy. It is empty if the statement already names them.
+/// Returns the end of a sentence that says which resources have the policy, such as `, in the policy of Key` for a key
+/// policy with `Resource: "*"`. It is empty if no resource has the policy, or if `Resource` already names all holders.
 fn policy_location_in_words(permission: &WidenedPermission) -> String {
     let content = permission.new_part();
     let resources = as_texts(&content["Resource"]).join(" ");
@@ -152,7 +154,9 @@ fn policy_location_in_words(permission: &WidenedPermission) -> String {
         return String::new();
     }
 
-    if resources.is_empty() && content.get("Condition").is_none() {
+    // A trust policy has no `Resource`, so "may sts:AssumeRole" can continue with "on Api/Role".
+    let ends_with_actions = resources.is_empty() && content.get("Condition").is_none();
+    if ends_with_actions {
         format!(" on {}", holders.join(", "))
     } else {
         format!(", in the policy of {}", holders.join(", "))
@@ -187,6 +191,7 @@ fn rank_of_statement(statement: &Value) -> Rank {
     } else if actions.iter().any(|action| action.ends_with(":*")) {
         Rank::Broad
     } else if statement["Principal"].get("Service").is_some() {
+        // For example, the trust policy of a function's role lets `lambda.amazonaws.com` assume the role.
         Rank::Routine
     } else {
         Rank::Ordinary
@@ -197,6 +202,7 @@ fn rank_of_managed_policy(arn: &str) -> Rank {
     if ["Admin", "PowerUser", "FullAccess"].into_iter().any(|word| arn.contains(word)) {
         Rank::Unrestricted
     } else if arn.contains("/service-role/") {
+        // For example, CDK attaches `service-role/AWSLambdaBasicExecutionRole` to the role of a function.
         Rank::Routine
     } else {
         Rank::Ordinary
@@ -227,7 +233,8 @@ fn take_matching_edit(change: &StatementChange, later_changes: &mut Vec<&Stateme
     None
 }
 
-/// Whether an update only adds `Allow` statements, or actions and resources to them. Its wider permissions then say all about it.
+/// Whether an update only adds `Allow` statements, or adds actions or resources to such statements. `text.rs` then
+/// omits the statements, because its list of wider permissions already shows the additions.
 pub(super) fn only_allows_more(changes: &[StatementChange]) -> bool {
     // An edited statement appears as two changes: one removes the old statement, and one adds the new one.
     changes.iter().all(|change| match (&change.before, &change.after) {
@@ -269,10 +276,10 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
         return None;
     }
 
-    // The statements differ, but read the same. That happens if one names a resource and the other its replacement,
-    // because both are written with the same construct path.
+    // For example, a queue is replaced. The old statement has the old ARN, and the new statement waits for the new ARN.
+    // Both ARNs are written as `Queue.Arn`, so the statements differ but read the same.
     if before != after && as_text(before) == as_text(after) {
-        return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
+        return Some(format!("~ {}: gets the new id or ARN", whole_statement_in_words(after)));
     }
 
     let field = ["Action", "Resource"].into_iter().find(|field| differ_only_in(field, before, after))?;
@@ -284,14 +291,15 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
     }
 
     let parts = list_changes_in_words(&old, &new);
+    // If the list neither gains nor loses an item, an item names a replaced resource, or the items are reordered.
     if parts.is_empty() {
         let what = if has_unknown(after) { "gets the new id or ARN" } else { "only the order changes" };
-        return Some(format!("~ {}: {what}", whole_statement(after)));
+        return Some(format!("~ {}: {what}", whole_statement_in_words(after)));
     }
 
     let mut unchanged_part = after.clone();
     unchanged_part[field] = "…".into();
-    Some(format!("~ {}: {}", whole_statement(&unchanged_part), parts.join("; ")))
+    Some(format!("~ {}: {}", whole_statement_in_words(&unchanged_part), parts.join("; ")))
 }
 
 /// Says which items a list gains and which it loses, as in `["adds a:C", "removes a:B"]`.
@@ -315,18 +323,18 @@ fn statement_in_words(change: &StatementChange) -> String {
         Some(after) => ('+', after),
         None => ('-', change.before.as_ref().unwrap_or(&Value::Null)),
     };
-    format!("{sign} {}", whole_statement(content))
+    format!("{sign} {}", whole_statement_in_words(content))
 }
 
 /// Describes a policy statement with its effect, its principals and its `Sid`.
-fn whole_statement(content: &Value) -> String {
+fn whole_statement_in_words(content: &Value) -> String {
     let mut words = vec![as_text(&content["Effect"])];
     for (field, prefix) in [("Principal", ""), ("NotPrincipal", "all but ")] {
         if let Some(principal) = content.get(field) {
             words.push(format!("{prefix}{}:", principals(principal).join(", ")));
         }
     }
-    words.push(actions_in_words(content));
+    words.push(actions_and_scope_in_words(content));
     if let Some(sid) = content["Sid"].as_str() {
         words.push(format!("({sid})"));
     }
@@ -334,7 +342,7 @@ fn whole_statement(content: &Value) -> String {
 }
 
 /// Describes the actions, resources and conditions of a statement.
-fn actions_in_words(content: &Value) -> String {
+fn actions_and_scope_in_words(content: &Value) -> String {
     let excluded_actions = as_texts(&content["NotAction"]).join(", ");
     let actions = as_texts(&content["Action"]).join(", ");
     let mut words = vec![if excluded_actions.is_empty() {
@@ -400,7 +408,10 @@ fn peer_of_rule(rule: &Value) -> String {
     String::new()
 }
 
-/// Names the group that a rule opens. CDK puts a rule below the construct that asks for the connection, which may be the other side.
+/// Names the security group that a rule opens. A separate rule has a `GroupId`, and an inline rule is in the group.
+///
+/// The construct path of a separate rule can mislead. CDK puts the rule below the construct that asks for the
+/// connection, so a rule that opens the group of a database may be below the group of its client.
 fn security_group(permission: &WidenedPermission) -> String {
     match permission.new_part().get("GroupId") {
         Some(id) => without_group_id_suffix(as_text(id)),
@@ -427,13 +438,13 @@ fn as_texts(value: &Value) -> Vec<String> {
 fn as_text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
-        Value::String(text) => without_marks(text),
-        other => without_marks(&other.to_string()),
+        Value::String(text) => with_pending_values_named(text),
+        other => with_pending_values_named(&other.to_string()),
     }
 }
 
-/// Replaces each marker of a value that is known only after the deploy with the name of its source.
-fn without_marks(text: &str) -> String {
+/// Replaces the marker of each value of a new or replaced resource with the name of that value, such as `Queue.Arn`.
+fn with_pending_values_named(text: &str) -> String {
     Preview::parse(text).replace(Reason::pending_value)
 }
 

@@ -20,17 +20,18 @@ use crate::text::listed;
 const MAX_LISTED_MOVES_PER_STACK: usize = 3;
 
 /// Returns the warning for a resource that may be replaced, whose replacement would be refused, or whose data the app
-/// loses. Below the line of `uncertainty_in_words`, use `risk_in_words`, which adapts this warning to that line.
+/// loses. This form stands by itself, as in the summary. `risk_in_words` returns the form for the list of resources.
 pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
-    // This resource has no data itself. It is a function, for example, that has used a table of another stack.
+    // For example, a function was the last user of a table in another stack, and now switches to a new table. The
+    // warning is shown on the function, although the function has no data itself.
     if resource.gives_up_store {
         return Some(
             "the app switches from a resource in another stack to a new, empty one; to keep the data, \
              move the old resource with `--moves auto`",
         );
     }
-    // A create deletes nothing, and neither does a `Note`, which changes only the state record. If such a step loses
-    // data, that data is in a retained resource which the app does not get.
+    // A create deletes nothing, and neither does a `Note`, which changes only the state record. The app can still lose
+    // data. For example, an earlier deploy has retained a table, and this deploy creates an empty table in its place.
     let leaves_old_resource_untouched = resource.is(Operation::Create) || resource.is(Operation::Note);
     if resource.loses_data && leaves_old_resource_untouched {
         return Some(
@@ -54,8 +55,8 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
 fn possible_replacement_warning(resource: &ResourceView) -> &'static str {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
-    // `policy` says what happens to the old resource of a replacement.
-    match resource.policy {
+    let policy_for_old_resource = resource.policy;
+    match policy_for_old_resource {
         Some(Retain | RetainExceptOnCreate) if resource.loses_data => {
             "may be replaced by an empty one, the old one would stay in AWS"
         }
@@ -68,13 +69,16 @@ fn possible_replacement_warning(resource: &ResourceView) -> &'static str {
 
 /// Says how the app loses the data of a resource, and where that data is left.
 fn data_loss_warning(resource: &ResourceView) -> &'static str {
-    if resource.is(Operation::Update) && holds_data(&resource.type_name) {
+    // For example, a change of `GenerateSecretString` overwrites the value of a secret.
+    let is_overwritten_in_place = resource.is(Operation::Update) && holds_data(&resource.type_name);
+    if is_overwritten_in_place {
         "its whole value is replaced, so fields that were filled in by hand are lost"
     } else if resource.is_retained() {
         "the app gets an empty one; the old one stays in AWS with its data"
     } else if matches!(resource.policy, Some(DeletionPolicy::Snapshot)) {
         "its data is left only in a snapshot"
     } else if is_custom(&resource.type_name) {
+        // For example, the delete of the `autoDeleteObjects` companion empties its bucket.
         "this custom resource deletes the data of another resource"
     } else {
         "its data is lost"
@@ -82,14 +86,16 @@ fn data_loss_warning(resource: &ResourceView) -> &'static str {
 }
 
 /// Says that the deploy reuses an earlier resource, or that the app gets an empty resource although no data is deleted.
-/// `returns` has the physical id of the reused resource, which a rollback returns to or which the stack has retained.
+/// For example, a rollback reuses a table that the last deploy has replaced and retained.
 pub(super) fn reuse_or_empty_in_words(resource: &ResourceView) -> Option<String> {
-    match &resource.returns {
+    let reused_physical_id = &resource.returns;
+    match reused_physical_id {
         Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
         Some(id) => Some(format!("`{id}` returns")),
         // A rollback creates the resource anew, because the one of the earlier deploy is gone.
         None if resource.is_created_empty => Some("is created empty".to_owned()),
-        // With `loses_data`, the warning of `risk` already tells of the data.
+        // For example, a log group is replaced and retained. That does not count as a loss of data, because the app
+        // works as well with an empty log group. A table has `loses_data`, and gets the warning of `risk` instead.
         None if leaves_data_behind(resource) && !resource.loses_data => {
             Some("is created empty; the old one stays in AWS with its data".to_owned())
         }
@@ -97,6 +103,7 @@ pub(super) fn reuse_or_empty_in_words(resource: &ResourceView) -> Option<String>
     }
 }
 
+/// Whether a resource with data is replaced, and its policy keeps the old resource in AWS.
 fn leaves_data_behind(resource: &ResourceView) -> bool {
     resource.is(Operation::Replace)
         && holds_data(&resource.type_name)
@@ -110,6 +117,7 @@ pub(super) fn properties_outside_statements(resource: &ResourceView) -> Vec<&Dif
 
 /// Whether a difference is inside a policy document whose changed statements the resource lists.
 fn is_shown_as_statements(resource: &ResourceView, difference: &Difference) -> bool {
+    // A path such as `PolicyDocument.Statement.0.Action` begins with the property that has the policy.
     let mut path = difference.path.split(['.', '[']);
     let property = path.next().unwrap_or_default();
     let is_inside_statement = path.any(|name| name == "Statement");
@@ -123,12 +131,14 @@ fn is_shown_as_statements(resource: &ResourceView, difference: &Difference) -> b
 /// Says what an operation means for its resource, unless its name says it all.
 pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
     Some(match resource.operation.get()? {
+        // If the replacement is a reused resource, `reuse_or_empty_in_words` describes the operation.
         Operation::Replace if resource.returns.is_none() => match resource.because.as_deref() {
             None | Some([]) => "replaced".to_owned(),
             Some(properties) => format!("replaced because of {}", listed(properties)),
         },
         Operation::Retain => "removed from the stack, kept in AWS".to_owned(),
         Operation::Note => "no change in AWS, only in cdkd's state".to_owned(),
+        // If the plan knows on which values the change depends, `uncertainty_in_words` names these values.
         Operation::Check if resource.uncertain_inputs.is_none() => {
             "may change if its dependencies do".to_owned()
         }
@@ -141,7 +151,8 @@ pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
 pub(super) fn uncertainty_in_words(resource: &ResourceView) -> Option<String> {
     let Some(inputs) = &resource.uncertain_inputs else { return replacing_properties_in_words(resource) };
 
-    // For example: "also changes if any of Db.Port, Db.Address does, which is not expected".
+    // For example: "also changes if any of Db.Port, Db.Address does, which is not expected". The word "also" is left
+    // out for a `Check`, which has no known change of its own.
     let also = if resource.is(Operation::Check) { "" } else { "also " };
     let any = if inputs.names.len() > 1 { "any of " } else { "" };
     let outlook = if inputs.expected_to_stay { ", which is not expected" } else { "" };
@@ -165,8 +176,10 @@ fn replacing_properties_in_words(resource: &ResourceView) -> Option<String> {
     Some(format!("only AWS can tell whether the new {} needs a new resource", listed(&names)))
 }
 
-/// Returns the warning below the line of [`uncertainty_in_words`]. It begins with "then" if the risk exists only when those
-/// values change.
+/// Returns the warning of `risk`, worded to follow the line of [`uncertainty_in_words`].
+///
+/// A resource without a known change may be at risk only if a value of another resource changes. The two lines then
+/// read "changes if Db.Address does" and "then it may be replaced".
 pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
     let risk = risk(resource)?;
     let is_conditional =
@@ -174,7 +187,7 @@ pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
     Some(if is_conditional { format!("then it {risk}") } else { risk.to_owned() })
 }
 
-/// Describes the moves of a plan: those that a deploy makes, and those that it does not.
+/// Describes the moves that the deploy makes. Then it warns of resources that seem to be renamed, but are not moved.
 pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
     let mut lines = planned_moves_in_words(plan);
     for offer in &plan.offered_moves {
@@ -221,7 +234,7 @@ fn joined_names(ends: &[MoveEnd]) -> String {
     ends.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ")
 }
 
-/// Names the stack of a plan with its region, and with its account if the plans of the run are of several.
+/// Names the stack of a plan with its region. If the run has stacks in several accounts, the account is named too.
 pub(super) fn title(plan: &StackView, plans: &[StackView]) -> String {
     let has_several_accounts = plans.iter().any(|other| other.account != plan.account);
     match &plan.account {
@@ -243,11 +256,14 @@ pub(super) fn automatic_export_in_words(export: &ExportView) -> Option<String> {
 
 /// Says what becomes of an output that CDK has made. Returns `None` for other outputs.
 pub(super) fn automatic_output_in_words(output: &OutputView) -> Option<String> {
+    // Only the view of an export says who uses the value, and whether its resource is replaced.
+    let unknown_users = [];
     let is_replaced = false;
-    automatic_value_in_words(output, &[], is_replaced)
+    automatic_value_in_words(output, &unknown_users, is_replaced)
 }
 
-/// Describes the change of an automatic output or export. `is_replaced` says that its value names a resource that is replaced or deleted.
+/// Describes the change of an automatic output or export. `users` are the stacks that import it. `is_replaced` says
+/// that its value names a resource that is replaced or deleted.
 fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bool) -> Option<String> {
     // Only an automatic output has `holds`, which says in words what its value is.
     let holds = output.holds.as_ref()?;
@@ -259,7 +275,7 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
     Some(match (&output.before, &output.after) {
         (None, _) => format!("+ {who_uses_it}"),
         (_, Some(_)) if is_replaced => format!("~ {who_uses_it}, which is replaced"),
-        (_, Some(after)) if is_pending(after) => format!("~ {who_uses_it}, which changes"),
+        (_, Some(after)) if comes_from_new_resource(after) => format!("~ {who_uses_it}, which changes"),
         (_, Some(after)) if has_unknown(after) => format!("~ {who_uses_it}, which may change"),
         (_, Some(after)) => format!("~ {who_uses_it}, which becomes {after}"),
         (_, None) if users.is_empty() => format!("- {holds} is no longer exported"),
@@ -269,16 +285,18 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
     })
 }
 
-/// Whether a value has a `Ref` or an attribute that the deploy has yet to produce. Any other unknown value may stay the same.
-fn is_pending(value: &serde_json::Value) -> bool {
+/// Whether a value has a `Ref` or an attribute of a resource that the run creates or replaces, such as the ARN of a new
+/// queue. Other unknown values may stay the same, as the address of an updated database does.
+fn comes_from_new_resource(value: &serde_json::Value) -> bool {
     unknowns(value).any(|reason| reason.pending_value().is_some())
 }
 
-/// Whether an output only repeats an export that CDK has made, which the plan already lists. That is so for every
-/// automatic output, which is one with `holds`, except those for `Fn::GetStackOutput`, whose names have
-/// `PUBLISHED_OUTPUT_PREFIX`.
+/// Whether an output only repeats an automatic export, which the plan already lists. CDK generates outputs for
+/// `Fn::ImportValue` and for `Fn::GetStackOutput`, and only an output for `Fn::ImportValue` has an export.
 pub(super) fn repeats_export(output: &OutputView) -> bool {
-    output.holds.is_some() && !output.name.contains(PUBLISHED_OUTPUT_PREFIX)
+    let is_automatic = output.holds.is_some();
+    let is_for_get_stack_output = output.name.contains(PUBLISHED_OUTPUT_PREFIX);
+    is_automatic && !is_for_get_stack_output
 }
 
 #[cfg(test)]

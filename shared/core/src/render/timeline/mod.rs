@@ -26,8 +26,8 @@ struct Timeline<'r> {
     bars: Vec<Bar<'r>>,
     /// The positions of the bars on the critical path, from the first to the last.
     critical_path: Vec<usize>,
-    /// The pairs of stacks of which one may have waited for the other.
-    related_stacks: Pairs,
+    /// The pairs of stacks in which one stack depends on the other, so that their steps may have waited for each other.
+    related_stacks: StackPairs,
 }
 
 /// A step as the page shows it.
@@ -39,6 +39,7 @@ struct Bar<'r> {
 }
 
 impl Bar<'_> {
+    /// Returns when the step ended, in milliseconds since 1970.
     fn end(&self) -> i64 {
         self.step.started + self.step.milliseconds
     }
@@ -70,20 +71,21 @@ impl<'r> Timeline<'r> {
 }
 
 /// Pairs of positions of stacks in the result.
-type Pairs = BTreeSet<(usize, usize)>;
+type StackPairs = BTreeSet<(usize, usize)>;
 
 /// Returns each pair of stacks in which one depends on the other, directly or indirectly. Both orders of a pair are
 /// included, because a destroy waits in the opposite direction of a deploy. Each stack is also paired with itself.
-fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
+fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> StackPairs {
     let ids: Vec<String> = result.stacks.iter().map(|stack| id_in_run(&stack.summary.key())).collect();
-    let direct_needs: Vec<Vec<usize>> =
+    let dependencies_by_stack: Vec<Vec<usize>> =
         result.stacks.iter().map(|stack| direct_dependencies(stack, levels, &ids)).collect();
 
-    let mut pairs = Pairs::new();
+    let mut pairs = StackPairs::new();
     for stack in 0..ids.len() {
-        let needed =
-            reachable([stack], |index: &usize| direct_needs.get(*index).cloned().unwrap_or_default());
-        for other in needed {
+        let all_dependencies = reachable([stack], |index: &usize| {
+            dependencies_by_stack.get(*index).cloned().unwrap_or_default()
+        });
+        for other in all_dependencies {
             pairs.insert((stack, other));
             pairs.insert((other, stack));
         }
@@ -91,13 +93,14 @@ fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     pairs
 }
 
-/// Returns the positions in `ids` of the stacks on which `stack` depends directly.
+/// Returns the positions in the result of the stacks on which `stack` depends directly. `levels` names dependencies by
+/// their ids, and `ids` has the id of each stack in the order of the result.
 fn direct_dependencies(stack: &StackResult, levels: &[Vec<StackOfLevel>], ids: &[String]) -> Vec<usize> {
     let mut positions = Vec::new();
     for entry in levels.iter().flatten() {
         if stack.summary.stack == entry.stack && stack.summary.region == entry.region {
-            for need in &entry.needs {
-                positions.extend(ids.iter().position(|id| id == need));
+            for dependency_id in &entry.needs {
+                positions.extend(ids.iter().position(|id| id == dependency_id));
             }
         }
     }
@@ -106,7 +109,7 @@ fn direct_dependencies(stack: &StackResult, levels: &[Vec<StackOfLevel>], ids: &
 
 /// Returns the critical path in the order of time. It is found backwards: the step that ended last, the step that it waited for,
 /// and so on.
-fn critical_path(bars: &[Bar<'_>], related_stacks: &Pairs) -> Vec<usize> {
+fn critical_path(bars: &[Bar<'_>], related_stacks: &StackPairs) -> Vec<usize> {
     let mut path = Vec::new();
     let mut next = last_to_end(bars, 0..bars.len());
     while let Some(position) = next {
@@ -118,22 +121,22 @@ fn critical_path(bars: &[Bar<'_>], related_stacks: &Pairs) -> Vec<usize> {
 }
 
 /// Returns the position of the step that kept the step at `position` from starting earlier.
-fn blocking_step(bars: &[Bar<'_>], related_stacks: &Pairs, position: usize) -> Option<usize> {
+///
+/// A step records only the dependency in its own stack that it waited for. Other waits are guessed from the steps that
+/// ended before it started. Of all these candidates, the blocker is the step that ended last.
+fn blocking_step(bars: &[Bar<'_>], related_stacks: &StackPairs, position: usize) -> Option<usize> {
     let bar = bars.get(position)?;
     let earlier_bars = bars.get(..position)?;
     let dependency = earlier_bars.iter().rposition(|earlier| has_waited_for(bar, earlier));
 
-    // A step records only the dependency in its own stack that it waited for. Other waits are guessed from the steps
-    // that ended before it started:
-    // - In the same stack, these count only if the step has no such dependency. It has then waited for its turn, or for
-    //   the deletes or the rollback to begin.
-    // - In a related stack, they always count, because the dependency may have been created early, before that stack
-    //   ended.
     let mut candidates = Vec::new();
     for (earlier_position, earlier) in earlier_bars.iter().enumerate() {
         let may_have_blocked = if earlier.stack == bar.stack {
+            // A step without a recorded dependency has waited for its turn, or for the clean-up or the rollback.
             dependency.is_none()
         } else {
+            // Another stack may be the blocker even if a dependency is recorded. For example, the role of a function is
+            // an early create, and the function then still waits for the stack with its VPC.
             related_stacks.contains(&(earlier.stack, bar.stack))
         };
         if may_have_blocked && earlier.end() <= bar.step.started {
@@ -149,7 +152,7 @@ fn has_waited_for(bar: &Bar<'_>, earlier: &Bar<'_>) -> bool {
     earlier.stack == bar.stack && bar.step.waited_for.as_ref() == Some(&earlier.step.logical_id)
 }
 
-/// Returns the one of these `positions` whose step ended last.
+/// Among the bars at `positions`, returns the position of the bar that ended last.
 fn last_to_end(bars: &[Bar<'_>], positions: impl IntoIterator<Item = usize>) -> Option<usize> {
     positions.into_iter().max_by_key(|position| bars.get(*position).map(Bar::end))
 }
