@@ -63,8 +63,9 @@ pub(super) struct Redirection {
 
 /// The redirections of a stack and its nested stacks, which have the same asset manifest.
 ///
-/// The step `rewrite-template` creates the table, and later steps read it from the stored run. The serialized form
-/// contains only the names, and the references that were left unchanged. That is enough for `audit` and `repoint`.
+/// The step `rewrite-template` creates the table, and later steps read it from the stored run. Only `redirections` and
+/// `kept` are stored. That is enough for `audit` and `repoint`, but a table that was read back cannot fill the
+/// placeholders of an asset manifest.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct AssetRedirections {
     redirections: Vec<Redirection>,
@@ -76,10 +77,11 @@ pub struct AssetRedirections {
     /// `kept` counts as one to an asset.
     #[serde(skip)]
     keys: Option<Keys>,
-    /// This is `None` after deserializing. `fill` then leaves the placeholders in a text.
+    /// The values for `${AWS::Region}` and the other placeholders. It is `None` after deserializing, and
+    /// `fill_placeholders` then returns a text unchanged.
     #[serde(skip)]
     placeholders: Option<Placeholders>,
-    /// See [`AssetRedirections::common_ending`].
+    /// The search that [`AssetRedirections::common_ending`] builds at its first call.
     #[serde(skip)]
     common_ending: OnceLock<Option<Box<Finder<'static>>>>,
 }
@@ -156,11 +158,11 @@ impl Finding {
 }
 
 impl AssetRedirections {
-    /// Creates the table of a stack. Without `storage` it is empty, and all names stay as they are in the
-    /// assembly.
+    /// Creates the table of a stack. `storage` is cdkd's own storage, to which the assets are redirected. If it is
+    /// `None`, the table is empty, and all names stay as they are in the assembly.
     ///
-    /// `manifests` are those of the stack. `keys` are those of all assets in the run to which the stack may
-    /// refer.
+    /// `manifests` are the asset manifests of the stack. `keys` has the object keys and image tags of all assets in the
+    /// run to which the stack may refer.
     pub fn new(
         manifests: &[AssetManifest],
         keys: &Keys,
@@ -189,7 +191,8 @@ impl AssetRedirections {
         }
     }
 
-    /// Whether the stack publishes an asset to storage that `cdk bootstrap` creates by default.
+    /// Whether the stack has anything to redirect: an asset that goes to the default storage of `cdk bootstrap` in the
+    /// account and region of the stack.
     pub fn is_needed(manifests: &[AssetManifest], target: DeployTarget<'_>) -> bool {
         !bootstrap_destinations(manifests, &Placeholders::for_target(target)).is_empty()
     }
@@ -222,7 +225,8 @@ impl AssetRedirections {
         self.redirect_name(StorageKind::Repository, repository, region)
     }
 
-    /// Returns the name that this run uses for a bucket or repository of a manifest. One in another region is not redirected.
+    /// Returns the name that this run uses for a bucket or repository of a manifest, with its placeholders filled.
+    /// `region` is the region of the destination. A destination in another region than the stack's is not redirected.
     fn redirect_name(&self, kind: StorageKind, name: &str, region: Option<&str>) -> String {
         let name = self.fill_placeholders(name);
         if let Some(placeholders) = &self.placeholders
@@ -273,8 +277,8 @@ impl AssetRedirections {
             .as_deref()
     }
 
-    /// Finds the places where a final value still names the old storage. References that were left unchanged
-    /// on purpose are accepted (requirement A27).
+    /// Finds the places where an evaluated value still names the old storage, because the rewrite has missed the name.
+    /// A reference in `kept`, such as one to a `report.csv` in the old bucket, is no finding (requirement A27).
     pub fn audit(&self, value: &Value) -> Vec<Finding> {
         let mut audit = Audit { table: self, path: Vec::new(), found: Vec::new() };
         if !self.is_empty() {
@@ -300,7 +304,8 @@ impl AssetRedirections {
         {
             hit_end += distance_to_hit + common_ending.needle().len();
             let text_up_to_hit_end = text.as_bytes().get(..hit_end).unwrap_or_default();
-            // One name may end with another one. Then the characters before it decide which of them is meant.
+            // Several old names may end here, if one is the end of another. `decide` then accepts only the name that is
+            // complete, by the characters before it.
             for redirection in &self.redirections {
                 if !text_up_to_hit_end.ends_with(redirection.from.as_bytes()) {
                     continue;
@@ -316,8 +321,10 @@ impl AssetRedirections {
     }
 
     /// Returns a copy of a recorded value in which the names of the old storage are replaced, or `None` if nothing is
-    /// replaced. The plan uses it to find out whether a resource changes only because its assets have moved. Unlike
-    /// `rewrite`, this takes a value that is already evaluated.
+    /// replaced. Unlike `rewrite`, this takes a value that is already evaluated.
+    ///
+    /// The plan uses the copy to find out whether a resource changes only because its assets have moved. For example,
+    /// the record of a function has the old bucket in `Code`, and the template has cdkd's bucket with the same key.
     pub fn repoint(&self, value: &Value) -> Option<Value> {
         if self.is_empty() {
             return None;
@@ -325,6 +332,7 @@ impl AssetRedirections {
         let mut repointed = value.clone();
         let mut is_changed = false;
         edit_strings(&mut repointed, &mut |text| {
+            // An evaluated text is complete, so it has no neighbours.
             let replaced_names = self.redirect(text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_kept| ());
             is_changed |= !replaced_names.is_empty();
         });
@@ -416,7 +424,9 @@ impl<'v> Audit<'v> {
     }
 }
 
-/// Returns the names of destinations that are redirected, with their placeholders replaced.
+/// Returns the buckets and repositories in the manifests that have to be redirected: those with a default name of `cdk
+/// bootstrap`, in the account and region of the stack. A name occurs once for each of its assets, with its placeholders
+/// filled.
 fn bootstrap_destinations(
     manifests: &[AssetManifest],
     placeholders: &Placeholders,
@@ -444,7 +454,8 @@ fn bootstrap_destinations(
     destinations
 }
 
-/// Whether a destination is in the region of the stack. The case of the name does not matter (requirement A15).
+/// Whether a destination is in the region of the stack, as one that names no region is. Upper and lower case do not
+/// matter (requirement A15).
 fn is_in_own_region(placeholders: &Placeholders, region: Option<&str>) -> bool {
     region.is_none_or(|region| placeholders.fill(region).eq_ignore_ascii_case(placeholders.region.as_str()))
 }
@@ -482,7 +493,8 @@ impl MovedAssets for AssetRedirections {
             return Ok(());
         }
 
-        // An unknown part becomes `_`, which may be a part of a name. So a name next to it does not count as complete.
+        // An unknown part of a text becomes `_`, which counts as a character of a name. So an old name that touches an
+        // unknown part looks like a longer name, and is not reported.
         let found = self.audit(&value.with_underscores_for_unknowns());
         Error::all(found.iter().map(|finding| finding.error(location())).collect())
     }

@@ -6,9 +6,10 @@
 //! context of an image build keeps its links and empty folders, as Docker does.
 //!
 //! The function `publish-assets` adds the entries of the assembly to a [`FileTree`], and then looks up the folder of an
-//! asset and lists its files. `T` is whatever it needs to read a file, such as its entry in a zip. A link is added
-//! twice: `add_link` gets its target, so that it can be followed, and `add_link_or_folder_entry` gets its `T`, so that an image build keeps
-//! it.
+//! asset and lists its files. `T` is whatever the function needs to read a file, such as its entry in a zip.
+//!
+//! A link is added twice. `add_link` stores its target, so that `find` and `files_below` can follow the link.
+//! `add_link_or_folder_entry` stores its `T`, so that `context_below` can pass the link itself to an image build.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ use crate::error::{Code, Error, Result};
 
 /// How many links may be followed to reach one file. Linux follows 40 too.
 const MAX_LINKS: usize = 40;
-/// `cdk-assets` lists files with a pattern that does not match these characters.
+/// A file whose path has one of these characters is left out of the archive. `cdk-assets` leaves it out too, because
+/// the pattern with which it lists files does not match them.
 const LINE_ENDS: [char; 4] = ['\n', '\r', '\u{2028}', '\u{2029}'];
 
 /// A file or a link.
@@ -34,8 +36,8 @@ enum Node<T> {
 #[derive(Clone, Debug)]
 pub struct FileTree<T> {
     nodes: BTreeMap<String, Node<T>>,
-    /// The archive's entries for the links and folders themselves. An image build needs them, and they are the only
-    /// trace of an empty folder. The path of a folder ends with a slash.
+    /// The entries that the uploaded assembly has for the links and folders themselves. An image build needs them, and
+    /// they are the only trace of an empty folder. The path of a folder ends with a slash.
     link_and_folder_entries: BTreeMap<String, T>,
 }
 
@@ -71,13 +73,13 @@ impl<T> FileTree<T> {
         self.nodes.insert(path, Node::File(file));
     }
 
-    /// Adds a symbolic link. `path` is canonical, and `content` is the target as the link has it.
-    pub fn add_link(&mut self, path: String, content: Vec<u8>) {
-        self.nodes.insert(path, Node::Link(content));
+    /// Adds a symbolic link. `path` is canonical, and `raw_target` is the target as the link has it, such as `../lib`.
+    pub fn add_link(&mut self, path: String, raw_target: Vec<u8>) {
+        self.nodes.insert(path, Node::Link(raw_target));
     }
 
-    /// Adds the archive's own entry for a link or a folder. The path of a folder ends with a slash. The content of a
-    /// link's entry is its target, and that of a folder's entry is empty.
+    /// Adds the entry that the uploaded assembly has for a link or a folder. The path of a folder ends with a slash.
+    /// The content of a link's entry is its target, and that of a folder's entry is empty.
     pub fn add_link_or_folder_entry(&mut self, path: String, entry: T) {
         self.link_and_folder_entries.insert(path, entry);
     }
@@ -95,7 +97,8 @@ impl<T> FileTree<T> {
     ///
     /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly.
     pub fn find(&self, path: &str) -> Result<FileTreeEntry<'_, T>> {
-        self.find_counting_links(path, &mut 0)
+        let mut links_followed = 0;
+        self.find_counting_links(path, &mut links_followed)
     }
 
     /// Does the same as [`Self::find`], and counts the links that it follows in `links_followed`.
@@ -116,14 +119,15 @@ impl<T> FileTree<T> {
             match self.nodes.get(&current_path) {
                 Some(Node::File(file)) if rest.is_empty() => return Ok(FileTreeEntry::File(file)),
                 Some(Node::File(_)) => return Ok(FileTreeEntry::Nothing),
-                Some(Node::Link(content)) => {
+                Some(Node::Link(raw_target)) => {
                     *links_followed += 1;
                     if *links_followed > MAX_LINKS {
                         return Ok(FileTreeEntry::Nothing);
                     }
 
-                    // The target is relative to the root, so the walk starts again there, with the rest of the path behind the target.
-                    let target = link_target(&current_path, content)?;
+                    // `link_target` returns a path from the root of the assembly, so the walk starts again there. For
+                    // example, if `a/link` leads to `b`, then `a/link/file` goes on as `b/file`.
+                    let target = link_target(&current_path, raw_target)?;
                     remaining = join_paths(&target, rest);
                     resolved = String::new();
                 }
@@ -161,10 +165,12 @@ impl<T> FileTree<T> {
                     continue;
                 }
                 let name = format!("{path_in_archive}/{relative_path}");
-                let mut links_followed = links_followed;
+                // Each path counts its own links, beginning with those that have led to the folder. A cycle of links
+                // therefore ends at `MAX_LINKS`.
+                let mut links_on_path = links_followed;
                 let entry = match node {
                     Node::File(file) => FileTreeEntry::File(file),
-                    Node::Link(_) => self.find_counting_links(path, &mut links_followed)?,
+                    Node::Link(_) => self.find_counting_links(path, &mut links_on_path)?,
                 };
                 match entry {
                     FileTreeEntry::File(file) => {
@@ -174,7 +180,7 @@ impl<T> FileTree<T> {
                         folders_to_visit.push(FolderToVisit {
                             folder: target,
                             path_in_archive: name,
-                            links_followed,
+                            links_followed: links_on_path,
                         });
                     }
                     FileTreeEntry::Nothing => {}
@@ -184,10 +190,12 @@ impl<T> FileTree<T> {
         Ok(files_by_name.into_iter().collect())
     }
 
-    /// Returns the files of the context of an image build. No link is followed.
+    /// Returns the files of the context of an image build, with their paths relative to `folder`. No link is followed.
     ///
-    /// CodeBuild does not promise to unpack links and empty folders. So they are files below `.cdkd-restore`, from which the
-    /// commands of the build in `infra/template.yaml` make them again.
+    /// CodeBuild does not promise to unpack links and empty folders. So a link `a/b` becomes the file
+    /// `.cdkd-restore/links/a/b`, which contains the target. An empty folder `c` becomes the empty file
+    /// `.cdkd-restore/folders/c`. The commands of the build in `infra/template.yaml` turn these files into links and
+    /// folders again.
     pub fn context_below(&self, folder: &str) -> Vec<(String, &T)> {
         let folder_prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
 
@@ -202,6 +210,7 @@ impl<T> FileTree<T> {
 
         for (path, entry) in &self.link_and_folder_entries {
             let Some(name) = path.strip_prefix(&folder_prefix) else { continue };
+            // The path of a folder ends with a slash. Any other entry is a link.
             let Some(inner_folder) = path.strip_suffix('/') else {
                 context.push((format!(".cdkd-restore/links/{name}"), entry));
                 continue;
@@ -245,7 +254,8 @@ fn join_paths(first: &str, second: &str) -> String {
     format!("{first}{separator}{second}")
 }
 
-/// A zip has no backslashes in its names (PKWARE's APPNOTE, section 4.4.17), so `cdk-assets` makes them slashes.
+/// Returns a path as the name of an entry in the zip, without empty segments. A zip has no backslashes in its names
+/// (PKWARE's APPNOTE, section 4.4.17), so they become slashes, as in `cdk-assets`.
 fn name_in_archive(path: &str) -> String {
     path.split(['/', '\\']).filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/")
 }

@@ -1,12 +1,13 @@
-//! Shared code for creating the children of an API directly in API Gateway. If the response to a create is lost, the
-//! create is sent again, and must not make a duplicate. These types have neither tags nor client tokens, so the first
-//! try's resource is found in one of two ways:
+//! Shared code for creating the children of an API, such as methods and deployments, directly in API Gateway.
 //!
-//! A resource, a method or a route has a unique *place* in its API, such as `GET /users`. Its create is sent only if
-//! that place was vacant (see [`super::children`]), so a matching resource there is the first try's.
+//! If the response to a create is lost, the create is sent again, and must not make a duplicate. These types have
+//! neither tags nor client tokens. So the repeated create finds the resource of the first try in one of two ways:
 //!
-//! A deployment or an integration can exist many times with the same properties. It gets a *mark* (a token of the
-//! create) in its description until the journal has its id.
+//! - A resource, a method or a route has a unique *place* in its API, such as `GET /users`. Its create is sent only if
+//!   that place was vacant (see [`super::children`]). So a matching resource in that place comes from the first try.
+//!   `create_in_place` does this.
+//! - A deployment or an integration can exist many times with the same properties. It gets a *mark*, `cdkd:token=…`, at
+//!   the end of its description until the journal has its id. `MarkedType` does this.
 //!
 //! Source: Amazon API Gateway API Reference, versions 1 and 2.
 
@@ -33,14 +34,18 @@ pub(super) fn is_taken(refusal: &Refusal) -> bool {
     refusal.code == "ConflictException" && refusal.message.contains("already")
 }
 
-/// Whether the same request may pass in a moment.
+/// Whether API Gateway has refused a request only for the moment, because of throttling or because another change of
+/// the same API is under way.
 pub(super) fn is_busy(refusal: &Refusal) -> bool {
     handler_code(refusal) == "Throttling" || refusal.message.contains("concurrent modification")
 }
 
-/// Sends a create for a place that was vacant, and returns the resource. If a repeat is refused, `find_own` looks for
-/// the resource of an earlier try. Somebody else may have taken the place meanwhile, so `find_own` has to check the
-/// resource's content. This function does not check the vacancy: `lifecycle/create.rs` does so before the first try.
+/// Sends a create for a place that was vacant, and returns the resource. `lifecycle/create.rs` has checked the vacancy
+/// before the first try.
+///
+/// For example, `PutMethod` succeeds, its response is lost, and the repeat is refused because the method exists.
+/// `find_own` then looks for the method of the earlier try. Somebody else may have taken the place meanwhile, so
+/// `find_own` has to check the content of what it finds.
 pub(super) fn create_in_place(
     calls: &mut Calls<'_>,
     action: Action,
@@ -77,10 +82,12 @@ pub(super) struct MarkedType {
 }
 
 impl MarkedType {
-    /// Creates a resource unless an earlier try has done so, and returns its id.
+    /// Creates a resource unless an earlier try has done so, and returns its id. `input` has the parameters of the
+    /// create. If the description is too long to take the mark, the create goes to Cloud Control.
     ///
-    /// That takes at least one poll. The first pass creates the resource with the mark, and stops so that the journal
-    /// gets a checkpoint with the id. Each poll runs this function again, skips the create, and removes the mark.
+    /// A create takes at least one poll. At first this function creates the resource with the mark, and stops so that
+    /// the journal gets a checkpoint with the id. Each poll runs this function again, skips the create, and tries to
+    /// remove the mark.
     pub(super) fn create(
         &self,
         calls: &mut Calls<'_>,
@@ -125,10 +132,11 @@ impl MarkedType {
         Ok(text(&created, self.id_field).to_owned())
     }
 
-    /// Gives a new resource the description of its template. Returns false if the next poll has to try again.
+    /// Removes the mark, by giving the new resource the description from its template. Returns false if the next poll
+    /// has to try again.
     fn try_remove_mark(&self, calls: &mut Calls<'_>, properties: &Value, id: &str) -> OrStop<bool> {
-        // Without a checkpoint, this is the first pass, and the journal lacks the id. The mark has to stay for now,
-        // because only it keeps a repeated create from making a second resource.
+        // Without a checkpoint, the journal does not have the id yet. If the function died now, a repeated create could
+        // find the resource only by its mark. So the mark stays until the first poll.
         if calls.task.checkpoint.is_none() {
             return Ok(false);
         }
@@ -136,15 +144,16 @@ impl MarkedType {
         match calls.call_or_refusal(self.update, (self.update_parameters)(properties, id))? {
             Ok(_) => Ok(true),
             Err(refusal) if is_busy(&refusal) => Ok(false),
-            // Cloud Control needs only the permission to create, so a role may lack this one. The mark then stays,
-            // and does no harm.
+            // A role may be allowed to create the resource but not to update it, because a create through Cloud Control
+            // needs no update. The mark then stays in the description, and does no harm.
             Err(refusal) if handler_code(&refusal) == "AccessDenied" => Ok(true),
             Err(refusal) => Err(Stop::Refused(refusal)),
         }
     }
 }
 
-/// Returns the items on all pages of a listing.
+/// Returns the items on all pages of a listing. Version 1 (REST APIs) and version 2 of API Gateway have different names
+/// for the fields of a page.
 pub(super) fn list(calls: &mut Calls<'_>, action: Action, mut input: Value) -> OrStop<Vec<Value>> {
     let (list_field, token_field) = if action.service() == Service::ApiGateway {
         input["limit"] = json!(500);

@@ -21,15 +21,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// What `begin` returns to [`Calls::begin_and_wait`] if the polls need nothing from it.
 pub(super) const NO_NOTE: String = String::new();
 
-/// The place at which a task waits.
+/// The wait at which a task has stopped, as the journal stores it between two polls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// When this wait has begun.
     pub since: Timestamp,
     /// How many waits of the task have come before it.
     pub number: u32,
-    /// What the `begin` of this wait has returned, such as the ARN of a new resource. Polls do not run `begin` again,
-    /// so they get its result from here.
+    /// What the argument `begin` of `Calls::begin_and_wait` has returned, such as the ARN of a new resource. Polls do
+    /// not run `begin` again, so they get its result from here.
     pub note: String,
 }
 
@@ -42,7 +42,8 @@ impl Checkpoint {
         Some(Self { since, number, note: parts.next()?.to_owned() })
     }
 
-    /// Returns when to poll next. The pauses grow, so that the end of a wait is noticed after at most a thirtieth of its length.
+    /// Returns when to poll next. The pause is a thirtieth of the time that the wait has taken so far, but at least
+    /// `SHORTEST_PAUSE` and at most `LONGEST_PAUSE`. After a minute, for example, it is two seconds.
     pub fn next_poll(&self, now: Timestamp) -> Timestamp {
         now + (now.since(self.since) / 30).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
     }
@@ -61,7 +62,8 @@ pub struct Timeout {
     pub message: &'static str,
 }
 
-/// A wait whose condition does not hold yet.
+/// A wait whose condition does not hold yet. The code of a resource type has no clock, so it stops with this value. The
+/// caller adds the time with `checkpoint`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
     /// See [`Checkpoint::number`].
@@ -75,6 +77,7 @@ impl Waiting {
     /// Returns the checkpoint to store, or `None` if the wait has timed out. `earlier` is the checkpoint of the
     /// previous poll.
     pub fn checkpoint(&self, earlier: Option<&Checkpoint>, now: Timestamp) -> Option<Checkpoint> {
+        // The timeout counts from the first stop at this wait. The next wait of the task begins to count anew.
         let since = match earlier {
             Some(earlier) if earlier.number == self.number => earlier.since,
             _ => now,
@@ -92,11 +95,13 @@ impl Calls<'_> {
     /// Runs `begin` once, and then `is_done` at each poll until it returns true. `begin` returns a note, such as an
     /// ARN, which is stored in the checkpoint and passed to `is_done`.
     ///
-    /// Each poll runs the code of the task again from its beginning. So a task that waits must make all of its calls
-    /// through this function, or each poll would send them again.
+    /// Each poll runs the code of the task again from its beginning. So a request that comes before a wait belongs in
+    /// `begin`. Otherwise each poll would send it again.
     ///
-    /// Returns the note. The checkpoint keeps only the note of the current wait, so the result is empty once an earlier
-    /// poll has stopped at a later wait. Only the next wait's `begin`, or the code after the last wait, may use it.
+    /// Returns the note, but not at every poll. For example, a task has two waits and has stopped at the second. The
+    /// checkpoint then has only the note of the second wait, so the first wait returns an empty text at the next poll.
+    /// The result is therefore safe to use only in the `begin` of the next wait, or, if there is no further wait, in
+    /// the code that follows.
     pub(super) fn begin_and_wait(
         &mut self,
         timeout: Timeout,

@@ -1,12 +1,16 @@
-//! Builds the requests for the deletes that Cloud Control cannot carry out. The caller sends [`begin`], repeats
-//! [`poll_request`] until [`state`] says that it is done, and then sends [`end`]. There are two main cases:
+//! Builds the requests for the deletes that Cloud Control cannot carry out. The caller, in
+//! `shared/aws/src/providers/deletes.rs`, sends [`begin`], repeats [`poll_request`] until [`state`] says that it is
+//! done, and then sends [`end`]. A delete takes this way in these cases:
 //!
-//! `DeletionPolicy: Snapshot` needs a final snapshot. Database and cache services take it as part of the delete, so it
-//! has all data. For an EC2 volume, cdkd takes the snapshot, and deletes the volume when the snapshot is complete.
-//!
-//! The command line tool (go-to-k/cdkd, whose records cdkd takes over) creates some types that Cloud Control does not
-//! support. cdkd would delete these with their [single-resource stack](crate::provider::single_resource_stack), but the
-//! tool's resources have none.
+//! - `DeletionPolicy: Snapshot` needs a final snapshot. Database and cache services take the snapshot as part of the
+//!   delete, so that it has all data. For an EC2 volume, cdkd takes the snapshot, and deletes the volume when the
+//!   snapshot is complete.
+//! - The delete needs a parameter that Cloud Control would not send, such as `force` for an ECR repository with
+//!   `EmptyOnDelete`.
+//! - The command line tool (go-to-k/cdkd, whose records cdkd takes over) has created a resource of a type that Cloud
+//!   Control does not support. cdkd would delete such a resource with its [single-resource
+//!   stack](crate::provider::single_resource_stack), but the tool creates no such stack.
+//! - That tool has not recorded the id of a security group rule, so the rule can only be revoked by its properties.
 //!
 //! The type's `service_delete` in `resource_types` says how it is deleted:
 //!
@@ -23,8 +27,9 @@ use super::ec2_security_group::permission;
 use super::{ServiceRequest, ServiceResult};
 use crate::resource_types::{DeleteAction, Service, ServiceDelete, facts};
 
-/// Returns the parameters of a delete that come from write-only properties, which Cloud Control cannot read back.
-/// Returns `null` if there are none.
+/// Returns the parameters of a delete that Cloud Control would not send, or `null` if there are none. Most come from
+/// write-only properties, which Cloud Control cannot read back. For example, `EmptyOnDelete` of an ECR repository gives
+/// `{"force": true}`.
 pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Value {
     let Some(options_from_properties) = facts(type_name).delete.delete_options else {
         return Value::Null;
@@ -32,7 +37,8 @@ pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Val
     options_from_properties(properties, takes_snapshot).unwrap_or_default()
 }
 
-/// Returns the patch that a resource needs before its service can delete it, or `None` if it needs no update.
+/// Returns the patch that a resource needs before its service can delete it, or `None` if it needs no update. For
+/// example, an RDS cluster first has to leave its global database.
 pub(crate) fn preparation(type_name: &str, properties: &Value) -> Option<Value> {
     facts(type_name).delete.before_delete?(properties)
 }
@@ -44,6 +50,8 @@ pub fn rule_identifier(type_name: &str, physical_id: &str, properties: &Value) -
     if !is_deleted_as(type_name, ServiceDelete::Rule) || !physical_id.starts_with("sg-") {
         return None;
     }
+
+    // `permission` converts the inline rules of a security group, and does not handle these two properties.
     let mut rule = properties.clone();
     let group = rule.as_object_mut()?.shift_remove("GroupId")?;
     let owner = rule.as_object_mut()?.shift_remove("SourceSecurityGroupOwnerId");
@@ -71,7 +79,8 @@ fn is_deleted_as(type_name: &str, way: ServiceDelete) -> bool {
     facts(type_name).delete.service_delete == Some(way)
 }
 
-/// Whether the service goes on with a delete after it has answered.
+/// Whether the service goes on with a delete after it has answered, as RDS does for a cluster. Such a delete has to be
+/// polled.
 pub fn takes_time(type_name: &str) -> bool {
     delete_action(type_name).is_some_and(|delete| delete.describe.is_some())
 }
@@ -82,8 +91,12 @@ pub(crate) fn supports_final_snapshot(type_name: &str) -> bool {
         || delete_action(type_name).is_some_and(|delete| delete.snapshot.is_some())
 }
 
-/// Returns the identifiers of what has to be deleted of a resource without a single-resource stack. An empty list means
-/// that the resource leaves nothing to delete in AWS. `None` means that cdkd cannot delete it in this way.
+/// Returns the identifiers with which `begin` deletes a resource that has no single-resource stack. Usually that is
+/// only the physical id. But an access key needs `user|key id`, and an `AWS::IAM::UserToGroupAddition` has one
+/// identifier for each of its users.
+///
+/// An empty list means that the resource leaves nothing to delete, as an `AWS::AppSync::GraphQLSchema` does. `None`
+/// means that cdkd cannot delete the resource in this way.
 pub fn identifiers(type_name: &str, physical_id: &str, properties: &Value) -> Option<Vec<String>> {
     let facts = facts(type_name);
     match (facts.delete.service_delete?, facts.delete.deleted_identifiers) {
@@ -117,7 +130,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
     }
 }
 
-/// `identifier` has the form that [`rule_identifier`] returns.
+/// Returns the request that revokes an inbound rule. `identifier` has the form that [`rule_identifier`] returns.
 fn revoke_rule_request(identifier: &str) -> ServiceRequest {
     let (group, permission) = identifier.split_once('|').unwrap_or_default();
     let permission: Value = serde_json::from_str(permission).unwrap_or_default();
@@ -138,7 +151,8 @@ fn delete_request(
     options: &Value,
 ) -> ServiceRequest {
     let mut input = Map::new();
-    // `delete.identifier` has the name of the parameter for each part of the identifier.
+    // `delete.identifier` has the name of the parameter for each part of the identifier. An empty part is not sent: the
+    // target of an RDS proxy is either `proxy|cluster|` or `proxy||instance`.
     for (name, part) in delete.identifier.iter().zip(identifier.split('|')) {
         if !part.is_empty() {
             input.insert((*name).to_owned(), parameter_value(name, part));
@@ -158,7 +172,7 @@ fn delete_request(
     delete.service.idempotent(delete.action).with(Value::Object(input))
 }
 
-/// Returns the value of a request parameter. One with a plural name takes a list.
+/// Returns the value of a request parameter. A parameter with a plural name, such as `JobFlowIds`, takes a list.
 fn parameter_value(name: &str, value: &str) -> Value {
     if name.ends_with('s') { json!([value]) } else { json!(value) }
 }
@@ -170,6 +184,7 @@ pub fn poll_request(type_name: &str, identifier: &str, snapshot_id: &str) -> Opt
         return None;
     }
     let Some(delete) = delete_action(type_name) else {
+        // The only other case is a volume, whose snapshot has to complete.
         let input = json!({ "SnapshotIds": [snapshot_id] });
         return Some(Service::Ec2.idempotent("DescribeSnapshots").with(input));
     };
@@ -199,7 +214,8 @@ pub enum State {
     Done,
     /// The service is deleting the resource, or takes the snapshot of a volume.
     UnderWay,
-    /// Anything else, with the status. A service may show it for a while after it has accepted the request.
+    /// Any other status, such as `available`, or the message of a refusal. A service may still show the old status for
+    /// a while after it has accepted the delete.
     Other(String),
 }
 
@@ -221,6 +237,7 @@ pub fn state(type_name: &str, response: &ServiceResult) -> State {
         None => "/snapshotSet/0/status",
     };
     match response.pointer(status_pointer).and_then(Value::as_str).unwrap_or("not known") {
+        // `completed` is the status of a volume's snapshot. An EMR cluster is still described after it has ended.
         "completed" | "TERMINATED" | "TERMINATED_WITH_ERRORS" => State::Done,
         "deleting" | "DELETING" | "TERMINATING" | "final-snapshot" | "pending" | "snapshotting" => {
             State::UnderWay

@@ -1,8 +1,9 @@
 //! This module evaluates the constant parts of expressions to text, so that the rewrite can look for names in
 //! them. Compilers call this constant folding.
 //!
-//! For example, `{"Fn::Sub": "assets-${AWS::Region}/${Key}"}` has the fragments `assets-`, the region, `/` and the variable `Key`. The
-//! parent module searches such fragments for the names of the asset storage of `cdk bootstrap`.
+//! A *fragment* is a piece of the value of an expression. For example, `{"Fn::Sub": "assets-${AWS::Region}/${Key}"}`
+//! has the fragments `assets-`, the region, `/` and the variable `Key`. The rewrite in `mod.rs` searches such fragments
+//! for the names of the asset storage of `cdk bootstrap`.
 
 use std::borrow::Cow;
 
@@ -13,13 +14,16 @@ use crate::template::syntax::sub::{SubPart, parts};
 
 /// What the rewrite does with the arguments of an intrinsic function.
 pub(super) enum FunctionKind {
-    /// The function builds text from its arguments.
+    /// The function builds or looks up a text, as `Fn::Join` and `Ref` do. The rewrite tries to split it into
+    /// fragments.
     Text,
-    /// The function returns one of several values. So the text before and after the whole expression also surrounds each of these values.
+    /// The function returns one of several values, as `Fn::If` does. So the text before and after the whole expression
+    /// also surrounds each of these values.
     Choice,
     /// The arguments are names of exports, outputs, attributes or conditions. None of them names a bucket.
     Names,
-    /// The arguments are ordinary values.
+    /// The arguments are ordinary values, as in `Fn::Base64`. Each is rewritten without regard to the text around the
+    /// function.
     Other,
 }
 
@@ -53,9 +57,9 @@ pub(super) fn function_call(fields: &Map<String, Value>) -> Option<(&str, &Value
 pub(super) enum Fragment<'b> {
     /// Text that is constant for the deploy.
     Text(Cow<'b, str>),
-    /// The value of a parameter, as far as it is known before the stack is locked. The previous value in the record may
-    /// still replace it, so the rewrite has to be able to turn it into a `Ref` again. A pseudo parameter cannot change,
-    /// and is a `Text`.
+    /// The value of a parameter, as far as it is known before the stack is locked. The parameter may still get another
+    /// value from the record. So the fragment keeps the name, with which the rewrite turns it into a `Ref` again. A
+    /// pseudo parameter such as `AWS::Region` cannot change, and is a `Text`.
     Parameter { name: &'b str, value: &'b str },
     /// A variable `${name}` of a `Fn::Sub` that is not constant.
     Variable(&'b str),
@@ -72,17 +76,21 @@ pub(super) struct ConstantEvaluator<'f> {
 }
 
 impl<'f> ConstantEvaluator<'f> {
-    /// Whether [`Self::for_each_fragment`] can split an expression: it is a constant, an `Fn::Sub`, or an `Fn::Join` of a literal list
-    /// that cannot lose a delimiter through `AWS::NoValue` (see `has_optional_items`).
+    /// Whether [`Self::for_each_fragment`] can split an expression. It can split:
+    ///
+    /// - a `Ref` or `Fn::FindInMap` whose value is constant,
+    /// - an `Fn::Sub`,
+    /// - an `Fn::Join` of a literal list, unless it may lose a delimiter (see `has_optional_items`).
     pub(crate) fn can_split(self, value: &Value) -> bool {
         match value.as_object().and_then(function_call) {
-            Some(("Fn::Join", argument)) => fixed_join_arguments(argument).is_some(),
+            Some(("Fn::Join", argument)) => join_arguments_without_optional_items(argument).is_some(),
             Some(("Fn::Sub", argument)) => sub_arguments(argument).is_some(),
             _ => self.constant_value(value).is_some(),
         }
     }
 
-    /// Calls `visit` with each fragment of an expression, in order.
+    /// Calls `visit` with each fragment of an expression, in order. An expression that cannot be split, such as an
+    /// `Fn::GetAtt`, is a single `Fragment::Expression`.
     pub(crate) fn for_each_fragment(self, value: &Value, visit: &mut dyn FnMut(Fragment<'_>)) {
         let function = value.as_object().and_then(function_call);
         if let Some(("Ref", Value::String(name))) = function
@@ -94,7 +102,7 @@ impl<'f> ConstantEvaluator<'f> {
             return visit(Fragment::Text(text));
         }
         if let Some(("Fn::Join", argument)) = function
-            && let Some((delimiter, items)) = fixed_join_arguments(argument)
+            && let Some((delimiter, items)) = join_arguments_without_optional_items(argument)
         {
             for (index, item) in items.iter().enumerate() {
                 if index > 0 {
@@ -178,6 +186,7 @@ pub(super) fn may_contain_text(value: &Value) -> bool {
             Some((name, argument)) => {
                 let takes_only_names =
                     matches!(function_kind(name), FunctionKind::Names) || name == "Fn::FindInMap";
+                // The argument of `{"Ref": "Bucket"}`, for example, is a single string with no expression in it.
                 !takes_only_names && !argument.is_string()
             }
             None => true,
@@ -203,19 +212,20 @@ pub(super) fn join_arguments(argument: &Value) -> Option<(&str, &[Value])> {
     }
 }
 
-/// Returns the delimiter and the items of a `Fn::Join` whose items are a literal list, and which cannot lose a delimiter.
-fn fixed_join_arguments(argument: &Value) -> Option<(&str, &[Value])> {
+/// Returns the delimiter and the items of a `Fn::Join` of a literal list, unless it `has_optional_items`.
+fn join_arguments_without_optional_items(argument: &Value) -> Option<(&str, &[Value])> {
     let (delimiter, items) = join_arguments(argument)?;
     if has_optional_items(delimiter, items) { None } else { Some((delimiter, items)) }
 }
 
-/// Whether a `Fn::Join` may leave out items together with their delimiters, because they can be
-/// `AWS::NoValue`.
+/// Whether the number of delimiters in the result of a `Fn::Join` is not known yet, because an item may be
+/// `AWS::NoValue`. For example, `a` and an `Fn::If` that are joined with `/` give either `a/b` or only `a`. With an
+/// empty delimiter, a missing item makes no such difference.
 pub(super) fn has_optional_items(delimiter: &str, items: &[Value]) -> bool {
     !delimiter.is_empty() && items.iter().any(may_be_no_value)
 }
 
-/// Whether a value can be `AWS::NoValue`, itself or as a result of a function.
+/// Whether a value may be `AWS::NoValue`. Every `Fn::If` and `Fn::Select` counts, whatever values it chooses from.
 pub(super) fn may_be_no_value(item: &Value) -> bool {
     match item.as_object().and_then(function_call) {
         Some(("Ref", argument)) => argument == "AWS::NoValue",
@@ -231,6 +241,7 @@ pub(super) fn join_with_optional_items(fields: &mut Map<String, Value>) -> Optio
     if !has_optional_items(delimiter, items) {
         return None;
     }
+    // The checks above only read the arguments. The caller has to change the items, so they are borrowed again.
     match fields.values_mut().next()?.as_array_mut()?.as_mut_slice() {
         [Value::String(delimiter), Value::Array(items)] => Some((delimiter.clone(), items)),
         _ => None,

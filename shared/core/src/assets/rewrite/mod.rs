@@ -1,20 +1,21 @@
 //! Redirects references to assets in a template, before the template is evaluated. The names of the *old storage*, which is the bucket and
 //! the repository of `cdk bootstrap`, are replaced by those of cdkd's own storage.
 //!
-//! A name of the old storage may be split over several `Fn::Join` and `Fn::Sub`. Therefore the rewrite first
-//! evaluates all constant parts of such an expression to text and then looks for names. This way it sees
-//! which characters are before and after a name. A name that touches text that is not constant stays, because
-//! that text may make it another name.
-//! An expression without a name stays byte for byte as it is. One with a name is replaced by a `Fn::Join` of
-//! the texts and the remaining expressions.
+//! A name of the old storage may be split over several `Fn::Join` and `Fn::Sub`. So the rewrite first evaluates all
+//! constant parts of such an expression to text, and then looks for names. An expression without a name stays byte for
+//! byte as it is. An expression with a name is replaced by a `Fn::Join` of the texts and the remaining expressions. For
+//! example, `{"Fn::Sub": "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}"}` becomes the literal name of cdkd's
+//! bucket.
 //!
-//! For example, `{"Fn::Sub": "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}"}` becomes the literal name of cdkd's bucket.
-//! The *neighbours* of a value are the texts that will stand directly before and after it once the enclosing expression is evaluated.
+//! The *neighbours* of a value are the texts that will stand directly before and after it once the enclosing expression
+//! is evaluated. They decide whether a name is complete (see `matching.rs`). For example, a `Fn::Join` puts the
+//! attribute of a resource directly after the old name. The attribute may be `-logs`, which would name another bucket,
+//! so the name is not redirected.
 //!
 //! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why only constant text is redirected.
 //!
-//! [`AssetRedirections::rewrite`] is the entry point. It passes each value to `redirect_value`, which descends to the texts and works out
-//! their neighbours on the way.
+//! [`AssetRedirections::rewrite`] is the entry point. It passes each value to `redirect_value`, which descends to the
+//! texts and works out their neighbours on the way.
 
 mod fold;
 
@@ -39,8 +40,8 @@ pub struct Constants {
 }
 
 impl Constants {
-    /// Returns a value that may become a part of the template's own text. One with braces may not, because it
-    /// could begin or end a dynamic reference there (requirement S15).
+    /// Returns the value of a constant, unless it has braces. The rewrite may write the value into the text of the
+    /// template, where a value such as `{{resolve:` would begin a dynamic reference (requirement S15).
     fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str).filter(|value| !value.contains(['{', '}']))
     }
@@ -54,7 +55,8 @@ pub struct Rewritten {
     /// References to the old storage that were left unchanged, because they do not refer to an asset. Each
     /// pair has the logical id of the resource or the name of the output, and then the reference as `STORAGE/KEY`.
     pub kept: Vec<(String, String)>,
-    /// Those of the references in `kept` that ought to refer to an asset, because the metadata of their resource says so.
+    /// The kept references that ought to refer to an asset. For example, the metadata of a function says that its
+    /// `Code` is an asset, but no asset of the assembly has the key in `Code`.
     pub missing_assets: Vec<(String, String)>,
 }
 
@@ -135,7 +137,9 @@ struct ConstantText {
 }
 
 impl ConstantText {
-    /// Adjusts the ranges of parameters after names in the text have been replaced. A parameter that was a part of a name is forgotten.
+    /// Adjusts the ranges of parameters after names in the text have been replaced. A parameter that overlapped a
+    /// replaced name, such as the qualifier of the old bucket, is dropped and does not become a `Ref` again. Each other
+    /// range moves by as much as the names before it have grown or shrunk.
     fn adjust_parameters(&mut self, replaced_names: &[ReplacedName]) {
         self.parameters.retain(|(parameter_range, _)| {
             replaced_names.iter().all(|name| are_disjoint(parameter_range, &name.old_range))
@@ -154,7 +158,7 @@ impl ConstantText {
         }
     }
 
-    /// Returns the items of a `Fn::Join` for this text.
+    /// Returns the items of a `Fn::Join` for this text: a `Ref` for each parameter, and the literal texts between them.
     fn into_items(self) -> Vec<Value> {
         let mut values = Vec::new();
         let mut copied_up_to = 0;
@@ -180,7 +184,8 @@ struct Rewriter<'w> {
     /// The logical id of the resource, or the name of the output, that is being rewritten.
     owner: String,
     rewritten: &'w mut Rewritten,
-    /// The constant text of an expression, with [`NOT_CONSTANT`] between its parts. The buffer is reused.
+    /// The buffer in which `may_contain_name` collects the constant text of an expression, with [`NOT_CONSTANT`] for
+    /// each other part. It is a field only so that its memory is reused.
     scratch: Vec<u8>,
 }
 
@@ -195,7 +200,7 @@ impl Rewriter<'_> {
 
         // CDK's metadata says that this reference is to an asset. If it would be left unchanged, the assembly lacks that asset.
         if let Some(asset) = asset {
-            let missing_assets = self.references_left_in(asset);
+            let missing_assets = self.references_kept_in(asset);
             self.rewritten.missing_assets.extend(missing_assets);
         }
         self.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
@@ -211,8 +216,9 @@ impl Rewriter<'_> {
         }
     }
 
-    /// Returns the references in a value that would be left unchanged. This is a trial run, whose other results are discarded.
-    fn references_left_in(&mut self, mut value: Value) -> Vec<(String, String)> {
+    /// Returns the references in a value that a rewrite would keep unchanged. This is a trial: `self.rewritten` is set
+    /// aside meanwhile, so that the trial adds nothing to the result.
+    fn references_kept_in(&mut self, mut value: Value) -> Vec<(String, String)> {
         let result_so_far = std::mem::take(self.rewritten);
         self.redirect_value(&mut value, &Neighbour::NOTHING, &Neighbour::NOTHING);
         std::mem::replace(self.rewritten, result_so_far).kept
@@ -276,11 +282,11 @@ impl Rewriter<'_> {
         after: &Neighbour<'_>,
     ) -> Vec<ReplacedName> {
         let owner = &self.owner;
-        let left = &mut self.rewritten.kept;
+        let kept = &mut self.rewritten.kept;
         let redirected = self.table.redirect(text, before, after, |reference| {
             let reference = (owner.clone(), reference);
-            if !left.contains(&reference) {
-                left.push(reference);
+            if !kept.contains(&reference) {
+                kept.push(reference);
             }
         });
         self.rewritten.changed += usize::from(!redirected.is_empty());
@@ -306,7 +312,9 @@ impl Rewriter<'_> {
         self.split_and_redirect(value, before, after)
     }
 
-    /// Redirects the references in an expression that cannot be split into texts. Its arguments are treated one by one.
+    /// Redirects the references in the arguments of an expression that cannot be split into fragments. Examples are a
+    /// `Fn::Join` whose list comes from an `Fn::If`, and an `Fn::FindInMap` with an unknown key. Returns whether
+    /// anything changed.
     fn redirect_arguments(
         &mut self,
         call: &mut Value,
@@ -316,8 +324,8 @@ impl Rewriter<'_> {
         let Some(fields) = call.as_object_mut() else { return false };
         let Some((function, Value::Array(arguments))) = fields.iter_mut().next() else { return false };
         match arguments.as_mut_slice() {
-            [Value::String(delimiter), parts] if function == "Fn::Join" => {
-                self.redirect_chosen_lists(delimiter, parts, before, after)
+            [Value::String(delimiter), list] if function == "Fn::Join" => {
+                self.redirect_chosen_lists(delimiter, list, before, after)
             }
             _ => self.redirect_each(arguments, &Neighbour::NOTHING, &Neighbour::NOTHING),
         }
@@ -367,8 +375,9 @@ impl Rewriter<'_> {
         is_changed
     }
 
-    /// Redirects the references in the items of a `Fn::Join` that may leave some of them out. Each item is
-    /// treated by itself.
+    /// Redirects the references in the items of a `Fn::Join` that may lose some items, and their delimiters, through
+    /// `AWS::NoValue`. The items cannot be merged into one text, so each is redirected in its place. Returns whether
+    /// anything changed.
     fn redirect_optional_items(
         &mut self,
         delimiter: &str,
@@ -378,27 +387,31 @@ impl Rewriter<'_> {
     ) -> bool {
         // Any item may be left out, so it is not known what lies beyond a delimiter.
         let delimiter = Neighbour { text: delimiter.into(), continues_unknown: true };
-        // If all items between an item and one end of the list may be left out, the item is next to either a delimiter
-        // or the text outside of the list. So its neighbour on that side is unknown. If there is no text outside, the
-        // delimiter is assumed.
+
+        // An item usually has the delimiter as its neighbour. The exception is an item that has only optional items
+        // between it and one end of the list. For example, the list has an `Fn::If` and then the name of the bucket,
+        // and `my-` stands before the `Fn::Join`. The name then follows either the delimiter or `my-`, so its neighbour
+        // is unknown. If nothing stands outside of the list on that side, the delimiter is assumed.
         let item_count = items.len();
         let leading_optional_count = items.iter().take_while(|item| may_be_no_value(item)).count();
         let trailing_optional_count = items.iter().rev().take_while(|item| may_be_no_value(item)).count();
 
         let mut is_changed = false;
         for (index, item) in items.iter_mut().enumerate() {
+            let may_become_first = index <= leading_optional_count;
             let left_neighbour = if index == 0 {
                 before
-            } else if index <= leading_optional_count && !before.is_nothing() {
+            } else if may_become_first && !before.is_nothing() {
                 &Neighbour::UNKNOWN
             } else {
                 &delimiter
             };
 
             let later_item_count = item_count - index - 1;
+            let may_become_last = later_item_count <= trailing_optional_count;
             let right_neighbour = if later_item_count == 0 {
                 after
-            } else if later_item_count <= trailing_optional_count && !after.is_nothing() {
+            } else if may_become_last && !after.is_nothing() {
                 &Neighbour::UNKNOWN
             } else {
                 &delimiter
@@ -409,20 +422,22 @@ impl Rewriter<'_> {
         is_changed
     }
 
-    /// Redirects the references in the lists from which a `Fn::If` chooses the items of a `Fn::Join`. Each
-    /// list is joined by itself, so that its items are neighbours of each other. A list with a change becomes
-    /// a single item, which gives the same text.
+    /// Redirects the references in `list`, the second argument of a `Fn::Join`. That is usually an `Fn::If` that
+    /// chooses between literal lists, and this function calls itself for each branch. Returns whether anything changed.
+    ///
+    /// A literal list is rewritten as a `Fn::Join` of its own, so that its items are neighbours of each other. If that
+    /// changes anything, the result becomes the only item of the list, which gives the same text.
     fn redirect_chosen_lists(
         &mut self,
         delimiter: &str,
-        parts: &mut Value,
+        list: &mut Value,
         before: &Neighbour<'_>,
         after: &Neighbour<'_>,
     ) -> bool {
-        if let Value::Array(items) = parts {
+        if let Value::Array(items) = list {
             let mut join_of_list = json!({ "Fn::Join": [delimiter, std::mem::take(items)] });
             let is_changed = self.redirect_expression(&mut join_of_list, before, after);
-            *parts = if is_changed {
+            *list = if is_changed {
                 json!([join_of_list])
             } else {
                 // The items were moved into the `Fn::Join` above, and are moved back.
@@ -430,7 +445,7 @@ impl Rewriter<'_> {
             };
             return is_changed;
         }
-        match parts.get_mut("Fn::If").and_then(Value::as_array_mut) {
+        match list.get_mut("Fn::If").and_then(Value::as_array_mut) {
             Some(choices) => {
                 let mut is_changed = false;
                 for choice in choices.iter_mut().skip(1) {
@@ -438,12 +453,12 @@ impl Rewriter<'_> {
                 }
                 is_changed
             }
-            None => self.redirect_value(parts, &Neighbour::NOTHING, &Neighbour::NOTHING),
+            None => self.redirect_value(list, &Neighbour::NOTHING, &Neighbour::NOTHING),
         }
     }
 
-    /// Whether the value of an expression may contain a name of the old storage, or whether the expression
-    /// contains others whose value may.
+    /// A quick check whether an expression is worth splitting. It is if its constant text may contain a name of the old
+    /// storage, or if it has a part with further text inside, such as an `Fn::If`.
     fn may_contain_name(&mut self, value: &Value) -> bool {
         let scratch = &mut self.scratch;
         scratch.clear();
@@ -488,20 +503,22 @@ fn add_text(items: &mut Vec<JoinItem>, text: &str, parameter: Option<&str>) {
     }
 }
 
-/// Returns the neighbour on one side of an item. `adjacent_item` is the next item on that side, and `outer` is the neighbour of the
-/// whole expression on that side.
+/// Returns the neighbour on one side of an item. `adjacent_item` is the next item on that side, and `outer` is the
+/// neighbour of the whole expression on that side.
 ///
-/// `is_outermost` says that no further item lies beyond the adjacent one. In that case `concatenate` joins its text with that of `outer`.
+/// `adjacent_is_outermost` says that the adjacent item is the first or the last of the expression, so that it touches
+/// `outer`. `concatenate` then gets the text of the adjacent item and that of `outer`, and joins them in the order for
+/// this side.
 fn neighbour<'e>(
     adjacent_item: Option<&JoinItem>,
-    is_outermost: bool,
+    adjacent_is_outermost: bool,
     outer: &Neighbour<'e>,
     concatenate: impl Fn(&str, &str) -> String,
 ) -> Neighbour<'e> {
     match adjacent_item {
         None => outer.clone(),
         Some(JoinItem::Expression(_)) => Neighbour::UNKNOWN,
-        Some(JoinItem::Text(constant)) if is_outermost => Neighbour {
+        Some(JoinItem::Text(constant)) if adjacent_is_outermost => Neighbour {
             text: concatenate(&constant.text, &outer.text).into(),
             continues_unknown: outer.continues_unknown,
         },
