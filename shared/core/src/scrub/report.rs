@@ -40,7 +40,8 @@ pub enum Outcome {
     Cleaned,
     /// Secrets in plain text were found by a dry run.
     Found,
-    /// A secret still stands in plain text, because it is a part of a name or of the deployed app, or only looks random.
+    /// A secret could not be removed. For example, it is a part of a physical id, or the deployed app has it in plain
+    /// text. `Obstacle` lists all reasons.
     Left,
     /// Nobody knows whether the stack is clean.
     NotExamined,
@@ -82,8 +83,8 @@ impl FoundSecret {
         }
     }
 
-    /// Merges `since` and `rotated` from another finding of the same secret. The secret counts as rotated only if
-    /// neither finding has its current value.
+    /// Merges `since` and `rotated` from another finding of the same secret. For example, one stack has leaked an old
+    /// password, and another stack the current password. The secret then counts as not rotated.
     fn merge_since_and_rotated(&mut self, other: &Self) {
         self.since = self.since.min(other.since);
         self.rotated = match (self.rotated, other.rotated) {
@@ -126,8 +127,9 @@ pub struct Examined {
     /// Whether a document was left for the next search, because a run is using it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub postponed: bool,
-    /// Whether a plaintext was not removed only because of what the app deploys today. The next scrub then has to judge the same objects
-    /// again.
+    /// Whether a plaintext was left in place only because of what the app deploys today, for example because an output
+    /// shows the value. A deploy may remove that output without changing the old objects, so the next scrub has to
+    /// judge the same objects again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_app: bool,
     /// The dynamic references whose values occur in the objects, but were judged to be ordinary settings.
@@ -151,7 +153,7 @@ fn is_zero(number: &usize) -> bool {
 }
 
 impl Examined {
-    /// Creates the result for a unit in which nothing was found so far.
+    /// Creates the result for a stack or run in which nothing was found so far.
     pub fn new(owner: Owner) -> Self {
         Self {
             owner,
@@ -177,13 +179,14 @@ impl Examined {
         self.outcome = self.outcome.max(findings.outcome(dry_run));
     }
 
-    /// Adds the result of an interrupted attempt, which may have removed some plaintexts that this attempt can no
-    /// longer find. Both attempts may have seen the same versions, so the higher count is taken instead of the sum.
+    /// Adds the result of an earlier try, which may have died after it removed some plaintexts. This try no longer
+    /// finds the removed plaintexts, but the user still has to rotate their secrets. Both tries may have seen the same
+    /// versions, so the higher count is taken instead of the sum.
     pub fn add_earlier_try(&mut self, earlier: Self) {
         self.merge(earlier.secrets, usize::max);
 
-        // The earlier attempt has written the plaintexts that must stay into a new S3 version, which this attempt has
-        // not listed. So its outcome counts if it is worse.
+        // For example, the earlier try could not remove a secret from a physical id. It has then written that plaintext
+        // into a new S3 version, which this try has not listed. So the earlier outcome counts if it is worse.
         self.outcome = self.outcome.max(earlier.outcome);
         self.depends_on_app |= earlier.depends_on_app;
     }
@@ -210,7 +213,7 @@ impl Examined {
         self.settings.clear();
     }
 
-    /// Returns the result for a unit that could not be examined.
+    /// Returns the result for a stack or run that could not be examined.
     #[must_use]
     pub fn failed(self, error: &Error) -> Self {
         Self { outcome: Outcome::NotExamined, error: Some(Cause::from(error)), clean: None, ..self }
@@ -248,9 +251,9 @@ impl Findings {
         }
     }
 
-    /// Adds the findings in one version of an object. `region` is that of the stack. `is_newest` gets the index of a
-    /// plaintext (see [`Finding::numbers`]), and says whether it is the current value of its secret. It returns `None`
-    /// if that is not known.
+    /// Adds the findings in one version of an object. `region` is the region of the stack, and applies to secrets that
+    /// name none. `is_newest` gets one of the `plaintext_indexes` of a finding, and says whether that plaintext is the
+    /// current value of its secret. It returns `None` if that is not known.
     pub fn add(
         &mut self,
         object: &StoredObject,
@@ -258,16 +261,16 @@ impl Findings {
         region: &str,
         is_newest: impl Fn(usize) -> Option<bool>,
     ) {
-        for finding @ Finding { secret, plaintext_indexes: numbers, location, obstacle: stays } in found {
+        for finding @ Finding { secret, plaintext_indexes, location, obstacle } in found {
             // A deploy can remove these obstacles without changing the object, so they have to be judged again.
             self.depends_on_app |=
-                matches!(stays, Some(Obstacle::InApp | Obstacle::InOutput | Obstacle::OnlyLooksRandom));
+                matches!(obstacle, Some(Obstacle::InApp | Obstacle::InOutput | Obstacle::OnlyLooksRandom));
             if finding.is_by_chance() {
                 self.by_chance.entry(display_name(secret)).or_insert_with(|| location.clone());
                 continue;
             }
 
-            self.has_unremoved_leak |= stays.is_some();
+            self.has_unremoved_leak |= obstacle.is_some();
             let reference = display_name(secret);
             let region = secret.region.as_deref().unwrap_or(region).to_owned();
             let entry =
@@ -280,12 +283,12 @@ impl Findings {
                 });
 
             entry.since = entry.since.min(object.modified);
-            for is_current_value in numbers.iter().filter_map(|number| is_newest(*number)) {
+            for is_current_value in plaintext_indexes.iter().filter_map(|index| is_newest(*index)) {
                 // If any location has the current value, the secret still has to be rotated.
                 entry.rotated = Some(entry.rotated.unwrap_or(true) && !is_current_value);
             }
 
-            let remedy = stays.map(|obstacle: Obstacle| obstacle.remedy().to_owned());
+            let remedy = obstacle.map(|obstacle| obstacle.remedy().to_owned());
             let in_this_version =
                 SecretLocation { object: object.key.clone(), path: location.clone(), versions: 1, remedy };
             entry.add_location(in_this_version, |versions, more| versions + more);
@@ -296,7 +299,8 @@ impl Findings {
         !self.by_chance.is_empty()
     }
 
-    /// Returns the warning about the secrets whose values stand somewhere by chance, if there are any.
+    /// Returns the warning about matches by chance, such as a port that is also a field of a secret. Returns `None` if
+    /// there are no such matches, and for a run.
     pub fn warning(&self, owner: &Owner) -> Option<String> {
         // The documents of a run only repeat those of its stacks.
         let Owner::Stack(key) = owner else { return None };
@@ -386,19 +390,21 @@ impl Report {
     /// Returns the stacks that could not be examined, in the order in which the user should scrub them: a stack that passes a
     /// secret on comes before the stacks that read it (requirement S8).
     fn retry_order(&self) -> Vec<String> {
-        let mut needs: IndexMap<String, Vec<String>> = IndexMap::new();
+        let mut producers_by_stack: IndexMap<String, Vec<String>> = IndexMap::new();
         for examined in self.not_examined() {
             let Owner::Stack(key) = &examined.owner else { continue };
             let producers: Vec<String> = examined.reads.iter().map(ToString::to_string).collect();
             for producer in &producers {
-                needs.entry(producer.clone()).or_default();
+                producers_by_stack.entry(producer.clone()).or_default();
             }
-            needs.entry(key.to_string()).or_default().extend(producers);
+            producers_by_stack.entry(key.to_string()).or_default().extend(producers);
         }
 
         let not_examined_names: BTreeSet<String> =
             self.not_examined().iter().map(|examined| owner_name(&examined.owner)).collect();
-        let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
+        // Stacks that read from each other have no right order, so they are listed as they were found.
+        let order = dependencies_first(&producers_by_stack)
+            .unwrap_or_else(|_| producers_by_stack.keys().cloned().collect());
         order.into_iter().filter(|stack| not_examined_names.contains(stack)).collect()
     }
 
@@ -507,9 +513,9 @@ impl Report {
         Error::new(Code::PlaintextSecretsFound, message).hint(hint)
     }
 
-    /// Returns the command that sends the new values of rotated secrets to the affected stacks, which it does by
-    /// reverting their drift. Returns `None` if no stack is affected, because the command without stacks would revert
-    /// the drift of other apps too.
+    /// Returns the command that the user runs after rotating the secrets. It reverts the drift of the stacks with
+    /// leaks, and so sends the new values to their resources. Returns `None` if no stack has a leak, because the
+    /// command without stacks would revert the drift of other apps too.
     fn command_to_deliver(&self) -> Option<NextCommand> {
         let mut stacks = Vec::new();
         for examined in self.examined.iter().filter(|examined| !examined.secrets.is_empty()) {

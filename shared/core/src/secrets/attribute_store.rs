@@ -4,8 +4,12 @@
 //! store*: one secret per resource, with a JSON field for each value. The record gets a dynamic reference to the field, and the
 //! value is then said to be *kept*.
 //!
-//! The key of a field is `{number}-{label}`. The label says what kind of value it is. For example, `3-part-2c` is the third value:
-//! a part of an attribute that was split at commas (hexadecimal `2c`).
+//! A template may apply `Fn::Split` to an attribute, but cannot look into a dynamic reference. So cdkd splits such an
+//! attribute beforehand, and keeps each *part* in a field of its own: `a,b` becomes two references with a comma between
+//! them.
+//!
+//! The key of a field is `{number}-{label}`. The label says what kind of value the field has. For example, `3-part-2c`
+//! is the third value: a part of an attribute that was split at commas (hexadecimal `2c`).
 
 use std::collections::BTreeSet;
 
@@ -30,13 +34,14 @@ const MAX_STORE_BYTES: usize = 65_536;
 const PART_LABEL: &str = "part";
 /// Like [`PART_LABEL`], for a part that is known to be a credential.
 const CREDENTIAL_LABEL: &str = "credential";
-/// The label of a field that has a secret which a handler has repeated.
+/// The label of a field with a known secret that the handler of a custom resource has repeated in its response, such as
+/// a password from its properties.
 const REPEATED_SECRET_LABEL: &str = "secret";
 /// The label of a field that has a whole response with `NoEcho`. It is followed by the client token of the call.
 const RESPONSE_LABEL: &str = "response";
-/// The delimiters at which templates usually split a value.
-const DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
-/// The type of a [`GeneratedSecret`] that is another text in Base64.
+/// The delimiters at which templates usually split a value. `conceal_setting` uses them.
+const USUAL_DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
+/// The made-up resource type of the [`GeneratedSecret`] that `in_base64` returns.
 const BASE64_TYPE_NAME: &str = "Fn::Base64";
 
 /// Returns the name of a new store, which is derived from `seed`. A repeated try has to give the same `seed`, so that
@@ -72,8 +77,9 @@ pub fn pieces(attribute: &str) -> Text {
     })
 }
 
-/// Whether a kept part of an attribute may contain `delimiter`. `Fn::Split` cannot be evaluated then, because it does not see the
-/// value.
+/// Whether a kept part of an attribute may contain `delimiter`. For example, the attribute was split at commas when it
+/// was kept, and the template now splits it at colons. `Fn::Split` cannot be evaluated then, because it does not see
+/// the value.
 pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
     let Some((_, key)) = store_and_key(&secret.token) else { return false };
 
@@ -84,7 +90,8 @@ pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
         && key_parts.all(|excluded| excluded != hex::encode(delimiter))
 }
 
-/// Whether a kept value is not known to be a credential, and is kept only as a precaution.
+/// Whether a kept value is not known to be a credential, and is kept only as a precaution. For example, a handler has
+/// repeated a field of a secret that looks like an ordinary setting.
 pub fn is_kept_on_suspicion(secret: &Secret) -> bool {
     store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART_LABEL))
 }
@@ -120,8 +127,12 @@ impl<'k> KeptResponse<'k> {
     }
 }
 
-/// Returns a secret that stands for `Fn::Base64` of a text, so that the text can be encoded once its secrets are read. Returns
-/// `None` unless all secrets in the text are kept attributes.
+/// Returns a secret that stands for `Fn::Base64` of a text. Returns `None` unless all secrets in the text are kept
+/// attributes.
+///
+/// For example, the user data of an instance contains a kept attribute of a custom resource. The evaluation of the
+/// template reads no secrets, and so cannot encode the user data. The text is encoded later, when the returned secret
+/// is read.
 pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
     if !text.secrets().all(is_in_attribute_store) {
         return None;
@@ -143,7 +154,8 @@ pub fn text_to_encode(secret: &Secret) -> Option<Text> {
 /// The content of a store. It has plaintexts, so it cannot be printed.
 pub struct AttributeStore {
     name: String,
-    /// The values from the oldest to the newest. Earlier ones stay, because a rollback or another stack may need them.
+    /// The values from the oldest to the newest. If a handler returns a new password, the field with the old password
+    /// is not removed, because a rollback or another stack may still refer to it.
     fields: Map<String, Value>,
     /// Whether a value was added, so that the store has to be written to Secrets Manager.
     has_changed: bool,
@@ -164,7 +176,8 @@ impl AttributeStore {
         self.has_changed.then(|| serde_json::to_string(&self.fields).unwrap_or_default())
     }
 
-    /// Keeps a value, and returns the reference to it. The same value gets the same reference, so its users do not change.
+    /// Keeps a value, and returns the dynamic reference to its field. If a handler returns the same value again, the
+    /// reference is the same too, so the resources that use the attribute need no update.
     fn keep(&mut self, value: &str, label: &str) -> String {
         let key = if let Some(key) = self.existing_key(value, label) {
             key
@@ -218,13 +231,14 @@ impl AttributeStore {
         self.keep_parts(text, PART_LABEL, delimiters, is_visible)
     }
 
-    /// Like [`Self::conceal_parts`], for an attribute whose name says that it is a credential. A part such as a URL or `true`
-    /// stays visible.
+    /// Like [`Self::conceal_parts`], for an attribute whose name says that it is a credential, such as `ApiToken`. Only
+    /// a part that cannot be a credential stays visible, such as a URL or `true`.
     pub(crate) fn conceal_credential(&mut self, text: &str, delimiters: &BTreeSet<String>) -> String {
         self.keep_parts(text, CREDENTIAL_LABEL, delimiters, &cannot_be_credential)
     }
 
-    /// Keeps the data of a response with `NoEcho`, together with the execution that has got it.
+    /// Keeps the data of a custom resource's response with `NoEcho`, together with the execution that has received it.
+    /// `call` is the client token of the call, by which `response` finds the data again.
     pub(crate) fn keep_response(&mut self, call: &str, execution: &str, data: &Value) {
         self.keep(&Zeroizing::new(format!("{execution} {data}")), &format!("{RESPONSE_LABEL}-{call}"));
     }
@@ -238,8 +252,10 @@ impl AttributeStore {
         response.as_str()?.split_once(' ')
     }
 
-    /// Splits a text recursively, at the longest delimiter first, and keeps each part that is not visible anyway. Returns the
-    /// text with references in place of these parts.
+    /// Splits a text recursively, at the longest delimiter first, and keeps each part that is not visible anyway.
+    /// Returns the text with references in place of the kept parts.
+    ///
+    /// For example, `hunter2@shop` is split at `@`. If `is_visible` accepts `shop`, only `hunter2` is kept.
     fn keep_parts(
         &mut self,
         text: &str,
@@ -266,14 +282,16 @@ impl AttributeStore {
         self.keep(text, &label_parts.join("-"))
     }
 
-    /// Conceals a value that may be an ordinary setting, in a way that templates can still split. A plain word, such as the name
-    /// of a stage, stays visible, because it may become part of a resource's name.
+    /// Conceals a match that is probably an ordinary setting, such as the field `host` of a JSON secret. The match is
+    /// split at the usual delimiters, so that templates can still split it. A plain word such as `prod` stays visible,
+    /// because it may become part of a resource's name.
     fn conceal_setting(&mut self, text: &str) -> String {
-        if is_plain_word_or_number(text) && text.chars().all(char::is_alphabetic) {
+        let is_plain_word = is_plain_word_or_number(text) && text.chars().all(char::is_alphabetic);
+        if is_plain_word {
             return text.to_owned();
         }
         let no_part_is_visible = |_: &str| false;
-        self.conceal_parts(text, &DELIMITERS.map(str::to_owned).into(), &no_part_is_visible)
+        self.conceal_parts(text, &USUAL_DELIMITERS.map(str::to_owned).into(), &no_part_is_visible)
     }
 
     /// Conceals the key of an object only if it contains a credential, because templates cannot look up a concealed key.
@@ -282,7 +300,8 @@ impl AttributeStore {
         if has_credential { self.keep(key, REPEATED_SECRET_LABEL) } else { key.to_owned() }
     }
 
-    /// Returns the data of a response with references in the place of the secrets that it repeats.
+    /// Keeps each secret that a custom resource's response repeats, and returns the response's data with references in
+    /// place of the plaintexts.
     pub fn conceal_secrets(&mut self, data: &Value, redactor: &Redactor) -> Value {
         match data {
             Value::Array(items) => items.iter().map(|item| self.conceal_secrets(item, redactor)).collect(),
@@ -306,12 +325,12 @@ impl AttributeStore {
         // Replace from the end, so that the ranges of earlier matches stay valid.
         for found in redactor.find(text).into_iter().rev() {
             let part = text.get(found.range.clone()).unwrap_or_default();
-            let reference = if found.may_be_credential() {
+            let replacement = if found.may_be_credential() {
                 self.keep(part, REPEATED_SECRET_LABEL)
             } else {
                 self.conceal_setting(part)
             };
-            concealed.replace_range(found.range, &reference);
+            concealed.replace_range(found.range, &replacement);
         }
         concealed
     }

@@ -24,10 +24,12 @@ use crate::arn::Arn;
 /// chance.
 pub(super) const LONGEST_BY_CHANCE: usize = 15;
 
-/// A name that contains one of these texts refers to a credential.
-const CREDENTIAL_PARTS: &str = "accesskey accountkey apikey authkey connectionstring credential encryptionkey licensekey masterkey \
+/// A name that contains one of these texts refers to a credential, even if the text spans several words, as `apikey`
+/// does in `STRIPE_API_KEY`.
+const CREDENTIAL_SUBSTRINGS: &str = "accesskey accountkey apikey authkey connectionstring credential encryptionkey licensekey masterkey \
     mnemonic passphrase passwd password privatekey secret sharedkey signingkey token";
-/// These refer to a credential only as whole words of a name.
+/// These texts refer to a credential only as whole words of a name. `DB_PASS` has such a word, and `BYPASS_CACHE` does
+/// not.
 const CREDENTIAL_WORDS: &str = "dbpass hmac jwt pass pepper pw pwd salt";
 
 /// A set of texts that are known to have another source than a secret. Case is ignored, because AWS changes the case of names.
@@ -83,8 +85,9 @@ fn is_id_of_ec2(text: &str) -> bool {
     })
 }
 
-/// Whether a text is a plain word or number, such as `postgres` or `5432`, which occurs in many places by chance. A long text or
-/// one with mixed case is not, because generated passwords look like that.
+/// Whether a text is a plain word or number, such as `postgres`, `Admin`, `PROD` or `5432`, which occurs in many places
+/// by chance. A long text is not plain, and neither is a mix such as `xKqm` or `admin1`, because passwords look like
+/// that.
 pub(crate) fn is_plain_word_or_number(text: &str) -> bool {
     let text = text.as_bytes();
     let is_word = match text {
@@ -105,11 +108,12 @@ pub(crate) fn is_inside_word(text: &str, part: &Range<usize>) -> bool {
 /// Whether the key of a field says that its value is a credential. The value decides only for vague keys such as `key`,
 /// `auth` and `secretId`.
 pub(super) fn is_credential_by_key(key: &str, value: &str) -> bool {
-    names_credential(key) || is_passphrase(key, value) || is_secret_id(key, value)
+    names_credential(key) || is_credential_under_vague_key(key, value) || is_vault_secret_id(key, value)
 }
 
-/// Whether a field is the secret id of a role in Vault, which is a password. A secret id of Secrets Manager is only a name.
-fn is_secret_id(key: &str, value: &str) -> bool {
+/// Whether a field is the secret id of a role in Vault, which is a UUID that serves as a password. The same key
+/// `secretId` may also have the name of a secret in Secrets Manager, which is no credential.
+fn is_vault_secret_id(key: &str, value: &str) -> bool {
     words(key).concat().ends_with("secretid") && is_uuid(value)
 }
 
@@ -122,31 +126,32 @@ pub(super) fn ends_in_credential(key: &str) -> bool {
     // Drop the qualifiers at the end, unless they belong to the credential's name, as `string` does in `connectionString`.
     let mut words = words(key);
     while words.last().is_some_and(|last| is_in_word_list(QUALIFIERS, last))
-        && !ends_in_credential_part(&words)
+        && !ends_in_credential_substring(&words)
     {
         words.pop();
     }
     let is_credential_word =
         |last: &String| is_in_word_list(CREDENTIAL_WORDS, last) || last == "key" || last == "auth";
-    ends_in_credential_part(&words) || words.last().is_some_and(is_credential_word)
+    ends_in_credential_substring(&words) || words.last().is_some_and(is_credential_word)
 }
 
-/// Whether a key has a word for a credential that people choose themselves.
+/// Whether a key has a word for a password, such as `passphrase` or `pwd`. Unlike a token, a password may be chosen by
+/// a person, and so may read like ordinary words.
 pub(super) fn mentions_password(key: &str) -> bool {
     words(key).iter().any(|word| word.contains("pass") || word == "pw" || word == "pwd")
 }
 
-fn ends_in_credential_part(words: &[String]) -> bool {
+fn ends_in_credential_substring(words: &[String]) -> bool {
     let joined = words.concat();
     let singular = joined.strip_suffix('s').unwrap_or(&joined);
-    CREDENTIAL_PARTS.split(' ').any(|part| singular.ends_with(part))
+    CREDENTIAL_SUBSTRINGS.split(' ').any(|part| singular.ends_with(part))
 }
 
 fn is_in_word_list(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
 }
 
-/// Whether the key of a field says that its value is the name of a resource.
+/// Whether the key of a field says that its value is the name of a resource, as `uploadBucket` and `TABLE_NAME` do.
 pub(super) fn names_resource(key: &str) -> bool {
     const ENDINGS: [&str; 9] =
         ["bucket", "cluster", "function", "name", "queue", "role", "stack", "table", "topic"];
@@ -154,21 +159,23 @@ pub(super) fn names_resource(key: &str) -> bool {
     words(key).last().is_some_and(|last| ENDINGS.iter().any(|ending| last.ends_with(ending)))
 }
 
-/// Whether a field such as `key` or `auth` has a credential. Such a field may also have the key of an S3 object or of a table
-/// item, so the value has to be long, and must not look like a path.
-fn is_passphrase(key: &str, value: &str) -> bool {
-    const MIN_PASSPHRASE_LENGTH: usize = 14;
+/// Whether a field with a vague key such as `key` or `auth` has a credential. The value may also be the key of an S3
+/// object (`img/logo.png`), of KMS (`alias/app`) or of a table item. So the value has to be long, and must not look
+/// like a path.
+fn is_credential_under_vague_key(key: &str, value: &str) -> bool {
+    const MIN_CREDENTIAL_LENGTH: usize = 14;
 
     let is_path = value.contains('/') && (value.contains('.') || value.starts_with("alias/"));
-    let may_name_passphrase = match &words(key)[..] {
+    // A key such as `sortKey` or `objectKey` is not vague: it never names a credential.
+    let is_vague_key = match &words(key)[..] {
         [.., kind, last] if last == "key" => !is_in_word_list("cache object partition range sort tag", kind),
         words => words.last().is_some_and(|last| last == "auth" || last == "key"),
     };
-    may_name_passphrase && value.len() >= MIN_PASSPHRASE_LENGTH && !is_path
+    is_vague_key && value.len() >= MIN_CREDENTIAL_LENGTH && !is_path
 }
 
-/// Whether the value of a field looks like an id, and its key names no credential. If a custom resource returns such a value, the
-/// secret has probably got it from that resource.
+/// Whether the value of a field looks like an id, such as a UUID or `tenant-4f2a`, and its key names no credential. If
+/// a custom resource returns such a value, the secret has probably got the value from that resource.
 pub(super) fn may_be_id(key: &str, value: &str) -> bool {
     let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
     !is_credential_by_key(key, value)
@@ -195,7 +202,7 @@ pub(crate) fn names_credential(name: &str) -> bool {
     let words = words(name);
     let joined = words.concat();
 
-    let has_credential_word = CREDENTIAL_PARTS.split(' ').any(|part| joined.contains(part))
+    let has_credential_word = CREDENTIAL_SUBSTRINGS.split(' ').any(|part| joined.contains(part))
         || words.iter().any(|word| is_in_word_list(CREDENTIAL_WORDS, word));
     let describes_credential = words.last().is_some_and(|last| {
         is_in_word_list(DESCRIBING_WORDS, last)
@@ -203,13 +210,14 @@ pub(crate) fn names_credential(name: &str) -> bool {
     });
     // DKIM tokens and the tokens that verify a domain are published in DNS.
     let is_public = joined.contains("dkimtoken") || joined == "verificationtoken";
+    // These are parameters of AWS, for idempotency, for pagination, and for the ARN of a custom resource's handler.
     let is_api_parameter = is_in_word_list("clienttoken nexttoken servicetoken", &joined);
     let is_exempt = describes_credential || is_public || is_api_parameter;
     has_credential_word && !is_exempt
 }
 
 /// Whether a text consists of words and numbers, such as a region, a version or a path.
-fn is_name(text: &str) -> bool {
+fn consists_of_words_and_numbers(text: &str) -> bool {
     text.split(['-', '_', '.', '/']).all(|part| is_short_code(part) || is_word_or_number(part))
 }
 
@@ -237,7 +245,7 @@ fn is_word_or_number(part: &str) -> bool {
     }
 
     let has_few_digits = part.len() - letters.len() <= 2;
-    has_few_digits && letters.chars().all(char::is_alphabetic) && !looks_generated(letters)
+    has_few_digits && letters.chars().all(char::is_alphabetic) && !switches_case_often(letters)
 }
 
 /// Whether a value only says where something is: an ARN, an id of EC2, a network, a host, or a URL without a password or a token.
@@ -258,11 +266,15 @@ pub(crate) fn is_address(value: &str) -> bool {
         return false;
     }
 
-    // In the path of a URL, a part that is not a word or a number may be the token of a webhook. Only a URL of AWS may
-    // have such ids, as those of token issuers and queues do.
+    // In the path of a URL, a part that is neither a word nor a number may be the token of a webhook. A URL of AWS is
+    // exempt, because its path has public ids, such as `us-east-1_aB3xQ9zKp` for a Cognito user pool.
     let is_of_aws = host.ends_with(".amazonaws.com")
         && path.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
-    scheme.split([':', '+']).all(is_name) && (is_name(path) || is_of_aws)
+    let has_plain_path = consists_of_words_and_numbers(path) || is_of_aws;
+
+    // A scheme may have several parts, as `jdbc:mysql` and `mongodb+srv` do.
+    let has_plain_scheme = scheme.split([':', '+']).all(consists_of_words_and_numbers);
+    has_plain_scheme && has_plain_path
 }
 
 /// Removes the query of a URL if it has only simple options, such as `?sslmode=require`.
@@ -295,8 +307,9 @@ fn has_top_level_domain(host: &str) -> bool {
     is_country_code || is_in_word_list("app aws cloud com dev internal io local net org tech", ending)
 }
 
-/// Whether a long word switches between lower case and other characters more often than a name does.
-fn looks_generated(word: &str) -> bool {
+/// Whether a long word switches between lower case and other characters more often than a name does. The generated
+/// `aBxQzKpLmWdR` does, and `OrderServiceQueue` does not.
+fn switches_case_often(word: &str) -> bool {
     let lower_case_runs: Vec<usize> = word
         .split(|letter: char| !letter.is_ascii_lowercase())
         .map(str::len)

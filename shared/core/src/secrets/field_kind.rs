@@ -17,6 +17,7 @@ use super::dynamic_reference::HEAD;
 /// What the key and the value of a field say about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FieldKind {
+    /// Nothing points to a credential, as with a region or a host name.
     Setting,
     /// The value looks generated. It may be an API key, but also a public client id.
     Random,
@@ -51,28 +52,31 @@ impl FieldKind {
     pub fn classify(key: &str, value: &str) -> Self {
         let by_value = Self::classify_value(key, value);
 
-        // The value alone decides if the key names no credential. It also decides if it is a URL or an ARN, whatever
-        // the key says: a password may look like the name of a host, but not like these.
+        // The value alone decides if the key names no credential. The value also decides if it is a URL or an ARN, as
+        // when the field `dbSecret` has the ARN of another secret. A bare host name is not enough, because a password
+        // may look like one. So the address must have a colon.
         let is_url_or_arn = is_address(value) && value.contains(':');
         if !is_credential_by_key(key, value) || is_url_or_arn {
             return by_value;
         }
+
+        // A key such as `DB_PASSWORD` decides by itself. A key such as `TOKEN_FOR_CI` needs a suspicious value too.
         if ends_in_credential(key) || by_value != Self::Setting {
             return Self::Credential;
         }
 
-        // The key only mentions a credential, as `PASSWORD_HINT` does, and the value reads as words. Tokens and API
-        // keys are generated, so the value can at most be a password that a person has chosen. That is too uncertain
-        // for `Credential`, so a value that could be one gets `Random`.
+        // The key only mentions a credential, and the value reads as words. A token or an API key is generated and
+        // never reads as words, so `TOKEN_STRATEGY` is a setting. But a person may choose words as a password, so
+        // `PASSWORD_HINT` may have one. That is too uncertain for `Credential`, and the field gets `Random`.
         let is_sentence_or_path = value.contains(' ') || value.starts_with('/');
         if mentions_password(key) && !is_sentence_or_path { Self::Random } else { Self::Setting }
     }
 
     /// Classifies a value by its most sensitive part. It may be a JSON object, a list or a connection string.
     fn classify_value(key: &str, value: &str) -> Self {
-        let is_authorization =
+        let is_authorization_header =
             value.strip_prefix("Basic ").or_else(|| value.strip_prefix("Bearer ")).is_some_and(looks_random);
-        if is_authorization || value.contains("PRIVATE KEY-----") {
+        if is_authorization_header || value.contains("PRIVATE KEY-----") {
             return Self::Credential;
         }
         // A value that is itself a dynamic reference only says where a secret is.
@@ -83,6 +87,7 @@ impl FieldKind {
         let kinds: Vec<Self> = if let Ok(Value::Object(members)) = serde_json::from_str(value) {
             members.iter().map(|(name, member)| Self::classify_member(name, member)).collect()
         } else {
+            // `Password = abc` in a connection string has to remain one item when the value is split at spaces.
             let items = Zeroizing::new(value.replace(" = ", "="));
             items.split([' ', '\n', ',', ';', '|']).map(|item| Self::classify_item(key, item)).collect()
         };
@@ -92,8 +97,11 @@ impl FieldKind {
     fn classify_member(name: &str, member: &Value) -> Self {
         match member {
             Value::String(text) if !text.is_empty() => Self::classify(name, text),
-            // The name of a container says nothing about the values inside, so it is left out.
-            Value::Object(_) | Value::Array(_) => Self::classify("", &member.to_string()),
+            // The name of an object or a list, such as `credentials`, says nothing about each value inside.
+            Value::Object(_) | Value::Array(_) => {
+                let no_key = "";
+                Self::classify(no_key, &member.to_string())
+            }
             _ => Self::Setting,
         }
     }
@@ -118,7 +126,9 @@ impl FieldKind {
     /// whether `is_address` accepts the whole URL.
     fn classify_url(key: &str, url: &str, is_plain_address: bool) -> Self {
         let (authority, path) = url.split_once('/').unwrap_or((url, ""));
-        if authority.rsplit_once('@').is_some_and(|(user, _)| looks_random(user)) {
+        // A token may take the place of the user, as in `https://{token}@github.com/shop/app`.
+        let has_token_as_user = authority.rsplit_once('@').is_some_and(|(user, _)| looks_random(user));
+        if has_token_as_user {
             return Self::Credential;
         }
         if is_plain_address {
@@ -141,6 +151,7 @@ fn has_password_before_host(text: &str) -> bool {
     let Some((login, host)) = after_scheme.unwrap_or(text).rsplit_once('@') else { return false };
     let Some((user, password)) = login.split_once(':') else { return false };
 
+    // An ARN may have the same form, as `arn:aws:iam::123456789012:user/ops@example.com` does.
     if password.is_empty() || is_address(text) {
         return false;
     }
@@ -153,7 +164,8 @@ fn has_password_before_host(text: &str) -> bool {
     }
 
     // Without a scheme, `owner:ops@example.com` may as well be a label and a mail address. So the text then counts only
-    // in the form of a driver, such as `user:pw@tcp(host)`, or if the password looks generated.
+    // if the password looks generated, or in the form of a database driver: `user:pw@tcp(host)` or
+    // `jdbc:oracle:thin:user/pw@host`.
     let is_oracle_login = user == "jdbc" && password.contains('/');
     let is_for_driver = is_oracle_login || host.starts_with("tcp(");
     let is_generated =
@@ -163,13 +175,16 @@ fn has_password_before_host(text: &str) -> bool {
 
 /// Whether a text has a pair such as `Password=…`, or is a URL with a query parameter such as `sig=…`.
 fn assigns_credential(text: &str) -> bool {
-    let is_url = text.contains('?');
+    let has_query = text.contains('?');
     let mut pairs = text.split(['?', '&']).filter_map(|pair| pair.split_once('='));
 
     pairs.any(|(name, value)| {
-        let is_signing = is_url && SIGNING_PARAMETERS.contains(&name);
+        let is_signing = has_query && SIGNING_PARAMETERS.contains(&name);
+        // `UseToken=true` only turns something on.
         let is_switch = ["", "false", "true"].contains(&value);
-        (names_credential(name) || is_signing) && !is_switch && !value.starts_with('=')
+        // `==` assigns nothing. It ends a text in Base64, for example.
+        let is_double_equals = value.starts_with('=');
+        (names_credential(name) || is_signing) && !is_switch && !is_double_equals
     })
 }
 
@@ -201,7 +216,8 @@ fn has_special_character(text: &str) -> bool {
     !is_mail_address && text.trim_start_matches(['#', '@']).contains(['#', '@'])
 }
 
-/// Whether a text has enough letters and digits that read as neither words nor numbers.
+/// Whether a text has enough letters and digits that read as neither words nor numbers. `aB3xQ9zK7mWp` looks random,
+/// and `orders-queue-2024` does not.
 fn looks_random(text: &str) -> bool {
     const MIN_UNREADABLE_CHARACTERS: usize = 12;
 
@@ -240,7 +256,8 @@ fn is_readable(part: &str) -> bool {
     readable_characters * 4 >= part.len() * 3
 }
 
-/// Splits a text such as `OrderAPIs2` between letters and digits, and before a capital that follows a small letter.
+/// Splits a text between letters and digits, and before a capital that follows a small letter. `OrderAPIs2` becomes
+/// `Order`, `APIs` and `2`.
 fn word_pieces(part: &str) -> Vec<&str> {
     let stay_together = |one: &u8, next: &u8| {
         one.is_ascii_digit() == next.is_ascii_digit()
@@ -249,16 +266,18 @@ fn word_pieces(part: &str) -> Vec<&str> {
     part.as_bytes().chunk_by(stay_together).filter_map(|piece| str::from_utf8(piece).ok()).collect()
 }
 
-/// Whether one could pronounce some letters.
+/// Whether a piece from `word_pieces` could be a word: it has a plausible length, a vowel, and no long run of
+/// consonants.
 fn is_word(piece: &str) -> bool {
     const MOST_CONSONANTS_IN_A_ROW: usize = 4;
 
     let is_vowel = |letter: char| "aeiouy".contains(letter.to_ascii_lowercase());
-    // An abbreviation may stand before a whole word, as in `APIGateway`.
+
+    // Several capitals may be an abbreviation before a whole word, as in `APIGateway`. If only one to three small
+    // letters follow, as in `XKeq`, the capitals are taken for random.
     let length_after_capitals = piece.trim_start_matches(|letter: char| letter.is_ascii_uppercase()).len();
-    // Several capitals before only one to three other characters, as in `XKq`, are no such abbreviation.
-    let has_odd_capitals =
-        piece.len() - length_after_capitals > 1 && (1..=3).contains(&length_after_capitals);
+    let leading_capitals = piece.len() - length_after_capitals;
+    let has_odd_capitals = leading_capitals > 1 && (1..=3).contains(&length_after_capitals);
 
     (3..=LONGEST_WORD).contains(&piece.len())
         && !has_odd_capitals

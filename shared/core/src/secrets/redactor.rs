@@ -7,13 +7,14 @@
 //! For example, the template sets `Password` to `{{resolve:secretsmanager:db}}`, whose plaintext is `x7Kq2m`. If AWS
 //! returns `x7Kq2m` as `Password`, [`Redactor::value`] puts the dynamic reference back. If AWS returns it inside of
 //! another property, that method masks it. In an error message, [`Redactor::text`] replaces it by the dynamic
-//! reference. Both search with `find`.
+//! reference. Both methods search with `Redactor::find`, and `forms.rs` knows the spellings of a plaintext.
 //!
 //! The values in a JSON secret are its *fields*, and each is searched for by itself. Some fields are ordinary settings,
 //! such as a region, so `Sensitivity` says how serious a match is.
 //!
-//! Most secrets are the user's. A *kept* secret (`is_in_attribute_store`) is an attribute of a resource that cdkd itself has written
-//! to Secrets Manager. cdkd has made up its JSON key, so the rules for the user's keys do not apply to it.
+//! The key of a field, such as `password` or `region`, helps to judge its value. The exception is a *kept* secret
+//! (`is_in_attribute_store`), an attribute of a resource that cdkd itself has written to Secrets Manager. Its key is
+//! made up by cdkd, such as `3-part-2c`, so the rules for the user's keys do not apply.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -59,7 +60,7 @@ pub struct KnownSecret<'a> {
 /// One secret may have several plaintexts, if old values of it are known.
 #[derive(Default)]
 pub struct Redactor {
-    secrets: Vec<SearchedValue>,
+    searched_values: Vec<SearchedValue>,
     /// The texts that are never masked in the properties of a resource. A redactor for messages has `None`, and masks every
     /// match.
     visible: Option<KnownTexts>,
@@ -68,15 +69,16 @@ pub struct Redactor {
 /// Which secrets can have reached a resource, and so may be masked in what is stored of it (requirement S24).
 #[derive(Default)]
 pub struct SecretFlow {
-    /// The secrets that were sent to it.
+    /// The secrets that were sent to the resource.
     pub given: Vec<Secret>,
-    /// Whether it may have read further secrets itself, as a handler can.
+    /// Whether the resource may have read further secrets itself, as the handler of a custom resource can.
     pub reads_secrets: bool,
     /// The texts that are stored in plain text anyway, such as the account, the region and identifiers. A match that is
     /// one of them is never masked.
     pub visible: KnownTexts,
-    /// The values that the app shows in its outputs already. Unlike `visible`, they matter only with `reads_secrets`: a
-    /// field of a secret that is not in `given` stays unmasked if it is one of them and its key names no credential.
+    /// The values that the app shows in its outputs already. They matter only with `reads_secrets`. For example, a
+    /// handler returns a client id that is also a field of a secret which was never sent to the handler. The id is not
+    /// masked if an output shows it, and if the key of the field names no credential.
     pub shown_in_outputs: BTreeSet<String>,
 }
 
@@ -85,7 +87,8 @@ struct SearchedValue {
     secret: Secret,
     /// The plaintext, and the other spellings in which AWS may repeat it.
     forms: Forms,
-    /// The index in the list from which the redactor was made. The fields of a JSON secret share the number of that secret.
+    /// The index of the secret in the list from which the redactor was made. The fields that were split off from a JSON
+    /// secret share the number of the whole secret.
     number: usize,
     /// Whether the value says where a database is and who connects to it ([`CONNECTION_KEYS`]). `find` skips such a
     /// value, so it is replaced only where the template has its dynamic reference.
@@ -96,25 +99,30 @@ struct SearchedValue {
 /// How serious it is if a value occurs somewhere in plain text, from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sensitivity {
-    /// A setting in a secret, where the app refers only to other fields.
+    /// A setting in a field that the app does not refer to, such as `region` if the app uses only `password`. Only a
+    /// scrub searches for such *other* fields.
     OtherSetting,
     /// A setting that the app refers to. cdkd never writes it in plain text, so a leak can only come from another tool.
     Setting,
     /// A random-looking field that the app does not refer to. It may be a credential or a public id.
     OtherRandomField,
+    /// A password or a token, or a value that nothing shows to be less serious.
     Credential,
 }
 
 impl SearchedValue {
     fn new(secret: Secret, plain: &str, number: usize) -> Self {
-        let (is_connection_field, is_setting) = match json_key_of(&secret) {
-            // The key of a kept value is cdkd's own and says nothing about it. A value that is kept only as a precaution counts as
-            // a setting.
-            Some(_) if is_in_attribute_store(&secret) => (false, is_kept_on_suspicion(&secret)),
-            Some(key) => {
-                (CONNECTION_KEYS.contains(&key), FieldKind::classify(key, plain) == FieldKind::Setting)
-            }
-            None => (false, is_address(plain)),
+        let json_key = json_key_of(&secret);
+        let is_kept = is_in_attribute_store(&secret);
+        let is_connection_field = !is_kept && json_key.is_some_and(|key| CONNECTION_KEYS.contains(&key));
+
+        let is_setting = match json_key {
+            // An attribute that is kept only as a precaution counts as a setting.
+            Some(_) if is_kept => is_kept_on_suspicion(&secret),
+            Some(key) => FieldKind::classify(key, plain) == FieldKind::Setting,
+            // A whole secret or an SSM parameter has no key to judge by. It is a setting only if its value is an
+            // address, such as a host name or an ARN.
+            None => is_address(plain),
         };
         let sensitivity = if is_setting { Sensitivity::Setting } else { Sensitivity::Credential };
         Self { secret, forms: Forms::new(plain), number, is_connection_field, sensitivity }
@@ -124,13 +132,15 @@ impl SearchedValue {
     /// of a URL. `outer` is the sensitivity of the longer match.
     fn matters_inside_of(&self, outer: Sensitivity) -> bool {
         match outer {
-            // A field that the app does not refer to must not hide a credential. But it may contain a weak one by chance.
+            // For example, the app uses only the field `password`, and the unused field `dsn` contains that password. A
+            // match of `dsn` then leaks the password. But if the password is a plain word such as `admin`, the other
+            // field may contain it by chance.
             Sensitivity::OtherSetting | Sensitivity::OtherRandomField => {
                 self.sensitivity == Sensitivity::Credential && !is_plain_word_or_number(self.forms.plain())
             }
-            // A field inside of a setting is taken for a part of that setting, unless its key names a credential. Kept
-            // secrets and whole secrets have no key to judge by, so they always count. A `Credential` cannot be raised
-            // further.
+            // For example, the field `clientId` occurs inside of the setting `loginUrl`. The id counts as a part of
+            // that setting, whereas a field with a key such as `password` would not. Kept secrets and whole secrets
+            // have no key to judge by, so they always matter. For an outer `Credential`, the result changes nothing.
             Sensitivity::Setting | Sensitivity::Credential => {
                 is_in_attribute_store(&self.secret) || json_key_of(&self.secret).is_none_or(names_credential)
             }
@@ -138,20 +148,24 @@ impl SearchedValue {
     }
 
     /// Whether the value is so clearly a credential that it is masked even in a resource to which it was never sent.
-    /// That is not so for a plain word or number, for a setting that the app shows in its outputs (`shown_in_outputs`), and for
-    /// what looks like an id that a handler has returned.
-    fn is_clear_credential(&self, shown: &BTreeSet<String>) -> bool {
+    /// These values are not, even if their sensitivity is `Credential`:
+    ///
+    /// - A plain word or number, such as `postgres`.
+    /// - A field that the app shows in its outputs, unless its key names a credential.
+    /// - A field that looks like an id which a handler has returned, such as a UUID in `tenantId`.
+    fn is_clear_credential(&self, shown_in_outputs: &BTreeSet<String>) -> bool {
         let plain = self.forms.plain();
         if self.sensitivity != Sensitivity::Credential || is_plain_word_or_number(plain) {
             return false;
         }
 
-        let is_shown_setting = shown.contains(plain) && may_be_setting(&self.secret, plain);
+        let is_shown_setting = shown_in_outputs.contains(plain) && may_be_setting(&self.secret, plain);
         !is_shown_setting && !may_be_returned_id(&self.secret, plain)
     }
 
-    /// Returns the sensitivity of one match. A match of only the beginning of the value is less serious, unless an ellipsis shows
-    /// that AWS has cut the value off.
+    /// Returns the sensitivity of one match. A match of only the beginning of the value is less serious, because two
+    /// webhook URLs, for example, begin alike and differ only in their tokens. The exception is a match before an
+    /// ellipsis, which shows that AWS has cut the value off.
     fn sensitivity_at(&self, text: &str, range: &Range<usize>) -> Sensitivity {
         let plain = self.forms.plain().trim_end();
         let part = text.get(range.clone()).unwrap_or_default();
@@ -167,10 +181,13 @@ impl SearchedValue {
     }
 }
 
-/// Returns the sensitivity of a field for a scrub. `is_referred_to` says whether a dynamic reference names it.
+/// Returns the sensitivity of a field for a scrub. `is_referred_to` says whether a dynamic reference of the app names
+/// the field.
 ///
-/// This is stricter than `SearchedValue::new` with a setting that the app refers to: it counts as a credential, unless
-/// it may occur by chance or its key says that it is the name of a resource.
+/// Unlike in `SearchedValue::new`, a field that the app refers to counts as a credential even if it reads like a
+/// setting, as a passphrase of several words does. There are two exceptions, which count as settings: a setting that
+/// may occur by chance, such as `eu-west-1`, and a resource name under a key such as `bucketName`, even if the name
+/// looks random.
 fn sensitivity_of_field(key: &str, plain: &str, is_referred_to: bool) -> Sensitivity {
     match (FieldKind::classify(key, plain), is_referred_to) {
         (FieldKind::Setting, false) => Sensitivity::OtherSetting,
@@ -183,8 +200,8 @@ fn sensitivity_of_field(key: &str, plain: &str, is_referred_to: bool) -> Sensiti
     }
 }
 
-/// Whether a setting is a region, a stage, a host, a path or a name. These stand all over an app, even if it reads them from a
-/// secret in one place.
+/// Whether a setting is a short name such as a region or a stage, a path, an address with or without `user@`, or a
+/// dynamic reference. Such texts stand all over an app, even if the app reads them from a secret in one place.
 fn may_occur_by_chance(setting: &str) -> bool {
     let is_short_name = setting.len() <= LONGEST_BY_CHANCE && !setting.contains(' ');
     let is_reference_or_path = setting.contains(HEAD) || setting.starts_with('/');
@@ -211,7 +228,7 @@ pub(crate) struct Found<'r> {
     pub range: Range<usize>,
     /// The secret, or `None` if several plaintexts overlap or are equal.
     pub secret: Option<&'r Secret>,
-    /// Whether the text has the plaintext there as it is, and not in another form.
+    /// Whether the occurrence is exactly the plaintext, and not cut off, in another case or encoded.
     pub exact: bool,
     /// How serious the match is. Not every match is a leak: a field may be a setting, and many URLs and ARNs begin alike.
     pub sensitivity: Sensitivity,
@@ -224,7 +241,7 @@ impl Found<'_> {
         self.sensitivity > Sensitivity::Setting
     }
 
-    /// Adds a match that begins within this occurrence.
+    /// Joins a match that overlaps with this occurrence, and does not begin before it.
     fn join(&mut self, other: &Match<'_>, text: &str) {
         let other_sensitivity = other.searched.sensitivity_at(text, &other.range);
 
@@ -269,17 +286,18 @@ impl Redactor {
             }
             searched.push(SearchedValue::new(secret.clone(), plain, number));
         }
-        Self { secrets: searched, visible: None }
+        let every_match_is_masked = None;
+        Self { searched_values: searched, visible: every_match_is_masked }
     }
 
     /// Creates the redactor for a scrub, which searches stored documents for leaks. `secrets` may include
-    /// [fields](fields_beside) that the app does not use. `referred_to` has those that it does use.
+    /// [fields](fields_beside) that the app does not use. `referred_to` has the secrets and fields that the app uses.
     pub fn for_scrub(secrets: &[KnownSecret<'_>], referred_to: &BTreeSet<Secret>) -> Self {
         let mut redactor = Self::new(secrets.iter().copied());
 
-        for searched in &mut redactor.secrets {
-            // Only the fields that are listed in `secrets` themselves are classified again. Those that `new` has split off from a
-            // whole secret keep their sensitivity.
+        for searched in &mut redactor.searched_values {
+            // If the app refers to a whole JSON secret, `new` has split it into fields, and these fields keep their
+            // sensitivity. Only a field with an entry of its own in `secrets` is classified again.
             let has_own_entry =
                 secrets.get(searched.number).is_some_and(|given| *given.secret == searched.secret);
             if has_own_entry
@@ -298,16 +316,17 @@ impl Redactor {
         let is_given = |known: &KnownSecret<'_>| flow.given.contains(known.secret);
         let mut redactor = Self::new(secrets.iter().copied().filter(is_given));
 
-        // A resource that reads secrets itself may return any of them. Only clear credentials are masked then.
+        // The handler of a custom resource may read a secret that was never sent to it, and return the value. But a
+        // match may as well be chance, so only clear credentials are masked.
         if flow.reads_secrets {
             let not_given = secrets
                 .iter()
                 .copied()
                 .filter(|known| !is_given(known) && !is_in_attribute_store(known.secret));
-            let not_given = Self::new(not_given).secrets.into_iter();
+            let candidates = Self::new(not_given).searched_values.into_iter();
             redactor
-                .secrets
-                .extend(not_given.filter(|searched| searched.is_clear_credential(&flow.shown_in_outputs)));
+                .searched_values
+                .extend(candidates.filter(|searched| searched.is_clear_credential(&flow.shown_in_outputs)));
         }
         Self { visible: Some(flow.visible.clone()), ..redactor }
     }
@@ -324,7 +343,7 @@ impl Redactor {
 
     /// Whether there is no plaintext to search for.
     pub fn is_empty(&self) -> bool {
-        self.secrets.is_empty()
+        self.searched_values.is_empty()
     }
 
     /// Redacts a message. Each plaintext is replaced by its dynamic reference, or by [`MASK`] if several
@@ -343,13 +362,13 @@ impl Redactor {
         self.find(text).iter().any(|found| found.exact && found.range == (0..text.len()))
     }
 
-    /// Redacts a model or an attribute.
+    /// Redacts the properties or an attribute that AWS has returned. `desired` is what the template has in the same
+    /// place.
     ///
-    /// If a string in `desired` contains secrets, and the string of `value` in the same place is that string
-    /// with their plaintexts, it is replaced by the stored form. Plaintexts anywhere else, including keys,
-    /// are replaced by [`MASK`].
+    /// For example, the template has `app:{{resolve:secretsmanager:db}}`, and AWS returns `app:x7Kq2m` in that place.
+    /// The result then has the template's text. Plaintexts anywhere else, including keys, are replaced by [`MASK`].
     pub fn value(&self, value: &Value, desired: Option<&Node>) -> Value {
-        if self.secrets.is_empty() {
+        if self.searched_values.is_empty() {
             return value.clone();
         }
         match value {
@@ -399,7 +418,7 @@ impl Redactor {
     /// Returns the plaintexts of `secret` with which `text` begins, each with its number.
     pub(crate) fn plaintexts_at_start<'t>(&self, text: &'t str, secret: &Secret) -> Vec<(&'t str, usize)> {
         let mut plaintexts = Vec::new();
-        for searched in self.secrets.iter().filter(|searched| searched.secret == *secret) {
+        for searched in self.searched_values.iter().filter(|searched| searched.secret == *secret) {
             let plain = searched.forms.plain();
             if let Some(start) = text.get(..plain.len())
                 && start == plain
@@ -416,15 +435,19 @@ impl Redactor {
         wanted_digest: &str,
         hash_function: impl Fn(&str) -> String,
     ) -> Option<&str> {
-        self.secrets
+        self.searched_values
             .iter()
             .map(|searched| searched.forms.plain())
             .find(|plain| hash_function(plain) == wanted_digest)
     }
 
-    /// Returns the secret with this number. The search is from the end, because a whole secret follows its fields.
+    /// Returns the secret with this number. The fields of a JSON secret have the same number, and `new` adds them
+    /// before the whole secret. So the search starts from the end.
     pub(crate) fn secret_by_number(&self, number: usize) -> Option<&Secret> {
-        self.secrets.iter().rfind(|searched| searched.number == number).map(|searched| &searched.secret)
+        self.searched_values
+            .iter()
+            .rfind(|searched| searched.number == number)
+            .map(|searched| &searched.secret)
     }
 
     /// Whether a text consists of these pieces, each secret being one of its plaintexts.
@@ -435,7 +458,7 @@ impl Redactor {
         match first {
             Piece::Plain(plain) => matches_after(plain),
             Piece::Secret(secret) => self
-                .secrets
+                .searched_values
                 .iter()
                 .any(|searched| searched.secret == *secret && matches_after(searched.forms.plain())),
             Piece::Unknown(_) => false,
@@ -471,7 +494,7 @@ impl Redactor {
     fn sorted_matches(&self, text: &str) -> Vec<Match<'_>> {
         let haystack = Haystack::new(text);
         let mut matches = Vec::new();
-        for searched in self.secrets.iter().filter(|searched| !searched.is_connection_field) {
+        for searched in self.searched_values.iter().filter(|searched| !searched.is_connection_field) {
             for range in searched.forms.find(&haystack) {
                 if !self.is_harmless(text, &range) {
                     matches.push(Match { range, searched });
@@ -503,20 +526,22 @@ impl Redactor {
     }
 }
 
-/// Whether the value of a field may be an id that a custom resource has returned, and from which the secret has got it:
-/// its key names no credential, and it consists of hexadecimal parts and plain words.
+/// Whether the value of a field may be an id that a custom resource has returned, and that was then stored in the
+/// secret. For example, `tenantId` has a UUID. The key must name no credential, and the value must consist of
+/// hexadecimal parts and plain words.
 pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
     !is_in_attribute_store(secret) && json_key_of(secret).is_some_and(|key| may_be_id(key, plain))
 }
 
-/// Whether a field may be a setting or a public id, judged by both its key and its value. `may_be_setting` differs in
-/// that it goes by the key, and so also accepts a value that contains a password or a token.
+/// Whether a field may be a setting or a public id, judged by both its key and its value. For example, the field `url`
+/// may be public, unless its value is `postgres://app:x7Kq2m@db`.
 pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
     !is_in_attribute_store(secret)
         && json_key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
 }
 
-/// Whether a secret is a field whose key does not name a credential, so that its value may be a setting.
+/// Whether a secret is a field whose key does not name a credential. Unlike `may_be_public`, this accepts the field
+/// `url` even if the URL contains a password.
 pub(crate) fn may_be_setting(secret: &Secret, plain: &str) -> bool {
     !is_in_attribute_store(secret) && json_key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
 }
@@ -581,8 +606,8 @@ pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zero
 
 /// Finds the element of the desired list that corresponds to an element of the list that AWS has returned.
 ///
-/// AWS may add and reorder elements, so this is the element with the same name. If the elements have no
-/// names, it is the element at the same index.
+/// AWS may add and reorder elements, such as tags. So the counterpart is the element with the same name, for example
+/// the tag with the same `Key`. But if the desired element at the same index has no name, that element is taken.
 pub(crate) fn find_counterpart<'n>(
     item: &Value,
     index: usize,
