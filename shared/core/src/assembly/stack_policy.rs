@@ -35,9 +35,11 @@ const MODIFY: &str = "Update:Modify";
 /// Returns the policy for the update that rolls back an adoption. `adoption_template` is what the adoption has
 /// deployed.
 ///
-/// The update may only modify resources, with one exception: if the adoption has added a temporary secret to read
-/// attributes ([`probes`]), the update may delete it. The policy names the type of that secret, because a policy may
-/// name no logical id that its template lacks.
+/// The update may only modify resources, with one exception. The adoption may have added a temporary secret to read
+/// attributes ([`probes`]), and the update may delete that secret.
+///
+/// The statement for the secret names its type, and not its logical id. A policy may not name a logical id that the
+/// template lacks, and the template of the rollback no longer has the secret.
 pub fn for_rollback(adoption_template: &Value) -> String {
     let Some(type_name) = adoption_template["Resources"][probes::SECRET_LOGICAL_ID].get("Type") else {
         return ONLY_MODIFY.to_owned();
@@ -70,8 +72,9 @@ pub fn ids_denied_replace_or_delete(policy: &str, template: &Value) -> Vec<Strin
 
 /// Returns a policy that keeps the `protected` logical ids from being replaced or deleted, and allows all else.
 ///
-/// If the ids make the policy too long, they are shortened to patterns such as `Orders*`, as little as possible. No pattern matches one
-/// of the `unprotected`. Returns `None` if even the shortest such patterns do not fit.
+/// A policy has a maximum length, which a stack with hundreds of protected resources can exceed. The ids are then
+/// shortened to patterns, such as `Orders*` for `OrdersTable4A7E3555`, but no more than necessary. No pattern may match
+/// one of the `unprotected` ids. Returns `None` if even the shortest such patterns do not fit.
 pub(crate) fn protecting(protected: &[&str], unprotected: &[&str]) -> Option<String> {
     let minimum_lengths: Vec<usize> =
         protected.iter().map(|id| unique_prefix_length(id, unprotected)).collect();
@@ -92,7 +95,9 @@ pub(crate) fn protecting(protected: &[&str], unprotected: &[&str]) -> Option<Str
     None
 }
 
-/// Returns the length of the shortest prefix of `id` that none of the `others` has.
+/// Returns the length of the shortest prefix of `id` that none of the `others` has. For `OrdersTable` beside
+/// `OrdersQueue`, that is 7 (`OrdersT`). If one of the `others` begins with the whole `id`, the result is longer than
+/// `id`, and `resource_pattern` leaves the id as it is.
 fn unique_prefix_length(id: &str, others: &[&str]) -> usize {
     others.iter().map(|other| common_prefix_length(id, other) + 1).max().unwrap_or(0)
 }
@@ -157,6 +162,8 @@ fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceTy
     is_allowed
 }
 
+/// Whether a statement is about this action on this resource. A `Condition` restricts it to some resource types. The
+/// operator of the condition, `StringEquals` or `StringLike`, is ignored: its values are always matched as globs.
 fn applies(statement: &Value, action: &str, logical_id: &str, type_name: &ResourceType) -> bool {
     if !covers(statement, "Action", action) || !covers(statement, "Resource", logical_id) {
         return false;
@@ -165,7 +172,8 @@ fn applies(statement: &Value, action: &str, logical_id: &str, type_name: &Resour
     conditions.values().all(|condition| matches_any(&condition["ResourceType"], type_name))
 }
 
-/// Whether a statement covers a name in its `field`, such as `Action`, or by not listing it in the opposite field, such as `NotAction`.
+/// Whether a statement covers a name. `field` is `Action` or `Resource`. A statement covers what it lists in `Action`,
+/// or everything except what it lists in `NotAction`, and likewise for resources.
 fn covers(statement: &Value, field: &str, name: &str) -> bool {
     match statement.get(format!("Not{field}")) {
         Some(excluded) => !matches_any(excluded, name),
@@ -173,6 +181,8 @@ fn covers(statement: &Value, field: &str, name: &str) -> bool {
     }
 }
 
+/// Whether a name matches a pattern, or one in a list. A resource is written as `LogicalResourceId/Queue`, and is
+/// compared without that prefix.
 fn matches_any(patterns: &Value, name: &str) -> bool {
     let mut patterns = items_or_single(patterns).iter().filter_map(Value::as_str);
     patterns.any(|pattern| glob_matches(pattern.trim_start_matches("LogicalResourceId/"), name))

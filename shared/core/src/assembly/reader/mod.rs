@@ -31,7 +31,7 @@ use crate::template::syntax::yaml;
 
 /// Reads one assembly.
 ///
-/// As long as [`needed_paths`](Self::need) returns paths, fetch these documents, in parallel if you like, and pass
+/// As long as [`Self::needed_paths`] returns paths, fetch these documents, in parallel if you like, and pass
 /// each to [`supply`](Self::supply). Then call [`finish`](Self::finish). After an error the reader cannot be
 /// used any more.
 #[derive(Debug)]
@@ -39,8 +39,10 @@ pub struct AssemblyReader {
     request: Request,
     /// The documents that have to be supplied next, by their canonical paths.
     needed: IndexMap<String, Purpose>,
-    /// The account of the stacks that name none. `None` means `request.account`. The two differ when the client selects
-    /// the stacks for a run in another account: `request.account` is then that account, and `home` is the caller's.
+    /// The account of the stacks that name none. `None` means `request.account`.
+    ///
+    /// The client sets this when it selects the stacks for a run in another account. `request.account` is then that
+    /// other account, but a stack without an account still belongs to the caller's account, the `home`.
     home: Option<Account>,
     /// The manifests that have been read, by their folders.
     manifests: IndexMap<String, Manifest>,
@@ -60,13 +62,13 @@ pub struct AssemblyReader {
 enum Purpose {
     /// It is the manifest of this folder.
     Manifest(String),
-    /// It is an asset manifest, the metadata or an included file of the selected stack with this label. A label is the
-    /// name of a stack in messages.
+    /// It is an asset manifest, the metadata or an included file of a selected stack. The string is the stack's
+    /// *label*, its name in messages.
     Document(String),
     /// It is a template of the selected stack with this name and this label.
     Template { name: String, label: String },
-    /// It belongs to a stack that may export what a selected one imports, or may have made a lookup. The document is
-    /// optional, because that stack is not selected.
+    /// It belongs to a stack that is not selected, but may export what a selected stack imports, or may have made a
+    /// lookup. The document is optional, so that a broken stack elsewhere in the app does not fail the run.
     Candidate,
     /// It is the report of the policy validation, which the assembly does not have to contain.
     Report,
@@ -91,7 +93,9 @@ impl AssemblyReader {
     ///
     /// Fails as [`Self::supply`] and [`Self::finish`].
     pub fn read(request: Request, read_document: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Selection> {
-        Self::read_from(None, request, read_document)
+        // Stacks that name no account belong to `request.account`.
+        let home = None;
+        Self::read_from(home, request, read_document)
     }
 
     /// Does the same as [`Self::read`], but stacks that name no account belong to `home`.
@@ -104,6 +108,7 @@ impl AssemblyReader {
     }
 
     /// Returns the stacks that [`Self::read_from`] would select, without checking their assets and annotations.
+    /// `bundling.rs` needs that, because those checks refuse the assets of a stack whose bundling was skipped.
     pub(super) fn select_from(
         home: &Account,
         request: Request,
@@ -127,8 +132,10 @@ impl AssemblyReader {
         Ok(reader)
     }
 
-    /// Does the same as [`Self::supply`] with the result of a fetch, which may be an error. If the document belongs to
-    /// a stack that is not selected, and the error is the fault of the input, the document counts as missing.
+    /// Does the same as [`Self::supply`] with the result of a fetch, which may be an error.
+    ///
+    /// A document of a stack that is not selected counts as missing if the error is the fault of the input. For
+    /// example, the template of that stack is too large, or is a symbolic link in the zip.
     ///
     /// Fails as [`Self::supply`], and with any other error of the fetch.
     pub fn supply_fetched(&mut self, path: &str, fetched: Result<Option<Vec<u8>>>) -> Result<()> {
@@ -145,7 +152,7 @@ impl AssemblyReader {
         self.needed.keys().cloned().collect()
     }
 
-    /// Takes a document that [`needed_paths`](Self::need) has returned. `None` means that the assembly does not
+    /// Takes a document that [`Self::needed_paths`] has returned. `None` means that the assembly does not
     /// contain it.
     ///
     /// Fails as [`Manifest::parse`] and `StackSelector::start`, with `InvalidAssembly` if a document is
@@ -210,7 +217,8 @@ fn decode(path: &str, document: Option<Vec<u8>>, purpose: &Purpose) -> Result<Op
             })?;
             Ok(Some(template))
         }
-        // If the stack is selected later, its template is read again and refused then.
+        // An invalid template counts as missing here. If its stack is selected later, the template is requested again
+        // as a `Purpose::Template`, and is refused then.
         Purpose::Candidate => Ok(yaml::to_json(bytes).ok()),
         Purpose::Manifest(_) | Purpose::Document(_) | Purpose::Report => Ok(Some(bytes)),
     }

@@ -37,7 +37,9 @@ impl AssemblyReader {
             self.needed.insert(manifest_path, Purpose::Manifest(nested_folder.clone()));
         }
         self.manifests.insert(folder, manifest);
-        if self.manifests.len() + self.needed.len() > MAX_MANIFESTS {
+        // Until all manifests are read, `needed` has nothing but manifests.
+        let manifest_count = self.manifests.len() + self.needed.len();
+        if manifest_count > MAX_MANIFESTS {
             return Err(Error::new(
                 Code::AssemblyTooLarge,
                 format!(
@@ -57,7 +59,8 @@ impl AssemblyReader {
             return Ok(());
         }
 
-        // The first time that nothing is needed, all manifests are there, and the selection can start.
+        // The first time that nothing is needed, all manifests are there, and the selection can start. The selector is
+        // taken out of `self`, so that the steps below can change both. It is put back at the end.
         let mut selector = match self.selector.take() {
             Some(selector) => selector,
             None => self.start_selection()?,
@@ -67,11 +70,13 @@ impl AssemblyReader {
         // have to be fetched. Once they are supplied, it is called again and starts the round from the top, where each
         // step skips the documents that are already there.
         loop {
+            // First, the documents of the stacks that are selected so far.
             self.request_documents_of_selected(&selector)?;
             if !self.needed.is_empty() {
                 break;
             }
 
+            // Then the documents of other stacks, which may have an imported export, or may have made a lookup.
             let selected: Vec<usize> = selector.selected().collect();
             self.set_links(&mut selector, &selected);
             let candidates = selector.possible_exporters();
@@ -81,6 +86,7 @@ impl AssemblyReader {
                 break;
             }
 
+            // Last, the exporters are selected. Their own imports need another round.
             self.set_links(&mut selector, &candidates);
             let has_added_stacks = selector.include_exporters()?;
             if !has_added_stacks {
@@ -99,6 +105,7 @@ impl AssemblyReader {
 
         let mut assembly = Assembly::from_manifests(&self.manifests)?;
         if let Some(home) = &self.home {
+            // Otherwise the selector would take a stack without an account for one of `request.account`.
             for stack in &mut assembly.stacks {
                 stack.artifact.environment.account.get_or_insert_with(|| home.to_string());
             }
@@ -122,7 +129,8 @@ impl AssemblyReader {
                 self.needed.insert(path.clone(), Purpose::Document(stack.label()));
             }
 
-            // Included files and nested templates are found only through documents that have been read already.
+            // A template has to be read before its included files and nested templates are known. So each call finds
+            // only the next level.
             let location = TemplateLocation::stack(name.as_str());
             let unread_includes =
                 self.insert_included_files(stack).map_err(|error| error.location(&location))?;
@@ -137,8 +145,9 @@ impl AssemblyReader {
         Ok(())
     }
 
-    /// Inserts the assets that the templates of a stack include with `AWS::Include` into these templates. Returns the paths of the files
-    /// that have to be read first.
+    /// Replaces each `AWS::Include` of a file asset with the content of that file, in the templates of a stack and its
+    /// nested stacks. The changed templates overwrite those in `documents`. Returns the paths of the included files
+    /// that have not been read yet.
     fn insert_included_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
         let mut unread_includes = BTreeSet::new();
         if self.request.publish_only {
@@ -164,11 +173,12 @@ impl AssemblyReader {
     /// Requests the templates of stacks that may export what a selected one imports.
     fn request_candidate_templates(&mut self, selector: &StackSelector, candidates: &[usize]) {
         for stack in candidates.iter().filter_map(|index| selector.assembly.stacks.get(*index)) {
-            self.request_if_present(self.paths_for_templates(stack));
+            self.request_optional(self.paths_for_templates(stack));
         }
     }
 
-    /// Requests the documents that show which stack has made a context lookup without a result, if that may be a selected stack.
+    /// Requests the documents that `lookups::check` needs. If a selected stack may have made a context lookup that has
+    /// no result, these are the documents of all stacks that may have made it.
     fn request_traces_of_lookups(&mut self, selector: &StackSelector) {
         let assembly = &selector.assembly;
         for stack in selector.selected().filter_map(|index| assembly.stacks.get(index)) {
@@ -176,13 +186,13 @@ impl AssemblyReader {
                 // The templates may have a dummy value, and the metadata may have the error of a failed lookup.
                 let mut paths = self.paths_for_templates(possible_owner);
                 paths.extend(possible_owner.artifact.metadata_file.clone());
-                self.request_if_present(paths);
+                self.request_optional(paths);
             }
         }
     }
 
     /// Requests optional documents, unless they have been read or are known to be missing.
-    fn request_if_present(&mut self, paths: Vec<String>) {
+    fn request_optional(&mut self, paths: Vec<String>) {
         for path in paths {
             if !self.documents.contains_key(&path) && !self.unavailable.contains(&path) {
                 self.needed.insert(path, Purpose::Candidate);

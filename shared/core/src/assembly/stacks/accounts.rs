@@ -25,14 +25,15 @@ use crate::next_command::NextCommand;
 #[derive(Clone, Debug)]
 pub struct Accounts {
     pub accounts: BTreeSet<Account>,
-    /// Their runs, producers first. An error is stored instead of returned, because it does not matter if the client
-    /// leaves the other accounts out.
+    /// The runs for these accounts, producers first, or the error that one of their selections has met. The error is
+    /// stored instead of returned, because it does not matter if the client leaves the other accounts out.
     pub runs: Result<Vec<AccountRun>>,
     /// Whether the command has to fail if the other accounts cannot be reached. Otherwise the client may leave them
     /// out, and deploy only the caller's account.
     ///
-    /// This is true if a name matches only stacks of other accounts, or if a stack of the caller's account needs a
-    /// stack of another account that the request names.
+    /// For example, `Api` is in the caller's account, and needs `Data` in another account. This is true for `deploy
+    /// Data`, where a name matches only stacks of other accounts. It is also true if a glob matches both stacks,
+    /// because `Api` needs a stack that the request names. It is false for `deploy Api`.
     pub are_required: bool,
 }
 
@@ -41,14 +42,16 @@ pub struct Accounts {
 pub struct AccountRun {
     /// Whether the run may deploy more than `stacks`. If not, it is started with `exclusively`.
     ///
-    /// A stack may import an export of an unselected stack. Only the run can see whether that export exists, and it
-    /// adds the exporter if not. But a run takes every stack without an account for one of its own, so a run in another
-    /// account could add one of the caller's stacks by mistake. This is therefore true only if there is such an import,
-    /// and either the run is in the caller's account or all stacks name their accounts.
+    /// For example, `Api` imports an export of `Data`, which is not selected. Only the run can see whether that export
+    /// exists. If it does not, the run has to add `Data`. Without such an import, this is false.
+    ///
+    /// It is also false for a run in another account if some stack of the app names no account. That stack belongs to
+    /// the caller's account, but the run would take it for its own, and might add it.
     pub adds_exporters: bool,
     pub account: Account,
     pub stacks: Vec<AccountStack>,
-    /// The accounts whose runs have to succeed first, with those that they need in turn.
+    /// The accounts whose runs have to succeed before this run starts. That includes indirect needs: if this account
+    /// needs `B`, and `B` needs `A`, both are listed.
     pub needs: BTreeSet<Account>,
 }
 
@@ -58,7 +61,7 @@ pub struct AccountStack {
     pub key: RecordKey,
     pub display_name: String,
     pub id: String,
-    /// Whether the request names it. Otherwise other stacks need it.
+    /// Whether the request names the stack. If not, the stack is deployed because another stack needs it.
     pub is_named: bool,
     /// The stage of the stack, if the request names no stack in that stage.
     pub unnamed_stage: Option<String>,
@@ -87,9 +90,11 @@ struct NamedStacks {
     has_name_of_other_account: bool,
 }
 
-/// Returns the runs for a request, or `None` if it concerns only the account of the caller. An empty list of stacks, `*` and `**` each
-/// mean all stacks of that account. `read_document` returns a file of the assembly.
-/// A name that matches no stack also gives `None`, because the run reports it.
+/// Splits a request into one run for each account. An empty list of stacks, `*` and `**` each mean all stacks of the
+/// caller's account. `read_document` returns a file of the assembly.
+///
+/// Returns `None` if a single run in the caller's account is enough. It also returns `None` if a name matches no stack,
+/// so that this single run reports the error.
 pub fn split(
     assembly: &Assembly,
     request: &Request,
@@ -107,7 +112,7 @@ pub fn split(
     if account_by_stack.iter().all(|account| account == home) {
         return None;
     }
-    Splitter { assembly, request, account_by_stack }.split(read_document)
+    Splitter { assembly, request, account_by_stack }.select_in_each_account(read_document)
 }
 
 impl Splitter<'_> {
@@ -151,17 +156,19 @@ impl Splitter<'_> {
         Request { stacks, account: account.clone(), ..self.request.clone() }
     }
 
-    /// Returns `None` if a name matches no stack, or if only the home account has stacks to deploy.
-    fn split(&self, read_document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
+    /// Selects the stacks of each account as its run would, and builds the runs. Returns `None` if a name matches no
+    /// stack, or if only the home account has stacks to deploy.
+    fn select_in_each_account(&self, read_document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
         let home = &self.request.account;
         let NamedStacks { indices: named, has_name_of_other_account } = self.named_stacks()?;
         let mut are_required = has_name_of_other_account;
 
-        // `named` stays what the request names. `wanted` also gets the stacks that a selected stack of another account
-        // needs.
+        // `named` never changes. `wanted` grows: if a selected stack needs a producer in another account, that producer
+        // is added.
         let mut wanted = named.clone();
 
-        // An account is selected again whenever another one turns out to need more of its stacks.
+        // Whenever `wanted` gets a new stack, the selection for that stack's account is repeated. The new stack may
+        // have producers in further accounts.
         let mut selections = BTreeMap::new();
         let mut accounts_to_select: BTreeSet<&Account> =
             named.iter().filter_map(|index| self.account_by_stack.get(*index)).collect();
@@ -172,9 +179,8 @@ impl Splitter<'_> {
                 && let Ok(selection) = &selection
             {
                 for producer in producers_in_other_accounts(selection) {
-                    if account == home && named.contains(&producer) {
-                        are_required = true;
-                    }
+                    let home_needs_named_producer = account == home && named.contains(&producer);
+                    are_required |= home_needs_named_producer;
                     if let Some(producer_account) = self.account_by_stack.get(producer)
                         && wanted.insert(producer)
                     {
@@ -192,7 +198,8 @@ impl Splitter<'_> {
         Some(Accounts { accounts, runs: self.runs(selections, &named, &wanted), are_required })
     }
 
-    /// Returns the runs for the selections, producers first. `wanted` are the `named` stacks, and those that other accounts need.
+    /// Returns the runs for the selections, producers first. `wanted` has the `named` stacks, and the producers that
+    /// were added for stacks of other accounts.
     fn runs(
         &self,
         selections: BTreeMap<&Account, Result<Selection>>,
@@ -217,7 +224,8 @@ impl Splitter<'_> {
         sort_producers_first(&runs)
     }
 
-    /// Returns the other accounts that deploy a producer of the stacks in `selection`. A producer is deployed only if it is `wanted`.
+    /// Returns the other accounts that deploy a producer of the stacks in `selection`. A producer that is not `wanted`
+    /// is not deployed, so there is no need to wait for it. That happens with `--exclusively`.
     fn accounts_needed_by(
         &self,
         account: &Account,
@@ -269,6 +277,7 @@ fn sort_producers_first(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
 
     let mut sorted: Vec<AccountRun> = Vec::new();
     for run in order.levels.iter().flatten().filter_map(|index| runs.get(*index)) {
+        // Each earlier run has its indirect needs already, so one pass is enough.
         let mut run_with_all_needs = run.clone();
         for earlier_run in &sorted {
             if run.needs.contains(&earlier_run.account) {
@@ -307,7 +316,8 @@ pub struct AccountPlan {
 }
 
 impl AccountPlan {
-    /// Returns the id of all plans together. For example, `A:ID1,B:ID2:A` has the plans of the accounts `A` and `B`, and `B` needs `A`.
+    /// Returns the id of all plans together. For example, `A:ID1,B:ID2:A` has the plans of the accounts `A` and `B`,
+    /// and says that `B` needs `A`. A needed account that has no plan in `plans` is left out.
     pub fn join(plans: &[Self]) -> String {
         let mut parts = Vec::new();
         for plan in plans {

@@ -2,8 +2,8 @@
 //!
 //! *Bundling* builds the code of assets during synthesis, and is slow. So CDK can be told to skip it for some stacks.
 //!
-//! The assets of a skipped stack name their source folders, which are outside of the assembly, and they may have
-//! placeholders as hashes.
+//! CDK does not copy the assets of a skipped stack into the assembly. Their manifest names the source folders instead,
+//! and their hashes may be placeholders. This module recognizes a skipped asset by such a path outside of the assembly.
 //!
 //! [`stacks_to_deploy`] says which stacks to bundle, and [`wrongly_skipped`] checks afterwards whether that was enough.
 //! [`partial_bundling`] recognizes an assembly in which a requested stack was skipped.
@@ -50,7 +50,8 @@ pub fn stacks_to_deploy(
         return chosen;
     }
 
-    // Each round adds the producers of the stacks so far, until it finds no more.
+    // Each round adds the dependencies in the manifests, and then the producers that only the templates show. The loop
+    // ends when the templates add nothing, or when all stacks are chosen.
     let mut previous_count = 0;
     while chosen.len() > previous_count && chosen.len() < assembly.stacks.len() {
         chosen = with_dependencies(assembly, chosen);
@@ -82,7 +83,10 @@ fn named_stacks(assembly: &Assembly, request: &Request) -> BTreeSet<usize> {
     stacks
 }
 
-/// Selects the `chosen` stacks of each account as its run would. Adds the stacks that this selects, and their producers in other accounts.
+/// Adds the producers that only the templates show, such as a stack whose export a chosen stack imports by name.
+///
+/// To find them, it runs the selection of a deploy for the `chosen` stacks of each account. It adds all stacks that
+/// this selects, and their producers in other accounts.
 fn add_producers(
     assembly: &Assembly,
     request: &Request,
@@ -123,8 +127,10 @@ fn account_of(stack: &AssemblyStack, request: &Request) -> Account {
 /// Returns the stacks whose bundling was skipped although the `chosen` stacks need it. A skipped stack is needed in three cases:
 ///
 /// - It is chosen itself.
-/// - A chosen template has the hash of one of its skipped assets, as the template of a pipeline has for the assets that it publishes.
-/// - A chosen stack depends on it, and a chosen template names the version of one of its functions. That name depends on the code.
+/// - A chosen template has the hash of one of its skipped assets. For example, the template of a pipeline lists the
+///   assets that it publishes for other stacks.
+/// - A chosen stack depends on it, and refers to the version of one of its Lambda functions. The logical id of the
+///   version ends with a hash of the code, so the chosen template may be wrong if that code was not bundled.
 pub fn wrongly_skipped(
     assembly: &Assembly,
     chosen: &BTreeSet<usize>,
@@ -151,9 +157,9 @@ pub fn wrongly_skipped(
             continue;
         }
 
-        let is_dependency =
+        let is_direct_dependency =
             chosen_stacks.iter().any(|chosen_stack| chosen_stack.dependencies.contains(&index));
-        if is_dependency
+        if is_direct_dependency
             && has_version_used_in(&read_text(&stack.artifact.template, read_document), &chosen_templates)
         {
             needed_stacks.insert(index);
@@ -187,15 +193,19 @@ fn read_text(path: &str, read_document: Documents<'_>) -> String {
     String::from_utf8_lossy(&to_utf8(read_document(path).unwrap_or_default())).into_owned()
 }
 
-/// Whether the chosen templates have the hash of a skipped one of `assets`. An asset that the chosen stacks list themselves does not count.
+/// Whether `chosen_templates` have the hash of a skipped asset among `assets`, which belong to a stack that is not
+/// chosen.
+///
+/// Two stacks may use the same asset. If a chosen stack lists the asset in its own manifest, that explains the hash in
+/// its template, and the other stack is not needed.
 fn has_skipped_asset_used_in(
     assets: &[ListedFileAsset],
     chosen_templates: &str,
     chosen_assets: &[&ListedFileAsset],
 ) -> bool {
     let mut skipped_hashes = assets.iter().filter(|asset| asset.is_skipped()).map(|asset| asset.id.as_str());
-    skipped_hashes
-        .any(|hash| chosen_templates.contains(hash) && chosen_assets.iter().all(|asset| asset.id != hash))
+    let is_chosen_asset = |hash: &str| chosen_assets.iter().any(|asset| asset.id == hash);
+    skipped_hashes.any(|hash| chosen_templates.contains(hash) && !is_chosen_asset(hash))
 }
 
 /// Whether `template` declares a version of a Lambda function, and the logical id of that version occurs in
@@ -209,6 +219,7 @@ fn has_version_used_in(template: &str, other_templates: &str) -> bool {
 /// The stacks of an assembly that was synthesized for only some of them, by their construct paths.
 #[derive(Debug, PartialEq, Eq)]
 pub struct PartialBundling {
+    /// The stacks that have staged assets, and lack none. They need not be requested.
     pub bundled: Vec<String>,
     /// The requested stacks whose assets are missing.
     pub skipped: Vec<String>,
@@ -217,8 +228,9 @@ pub struct PartialBundling {
 /// Finds out whether CDK has skipped the bundling of stacks that a request certainly deploys. Returns `None` if nothing
 /// proves that.
 ///
-/// Missing assets alone are no proof, because they are also missing if asset staging is turned off. So another stack
-/// has to have its assets in the assembly.
+/// Missing assets alone are no proof, because `--no-staging` also leaves assets outside of the assembly. But that flag
+/// affects all stacks. So the proof is a requested stack with missing assets, together with another stack whose assets
+/// are in the assembly.
 pub fn partial_bundling(
     assembly: &Assembly,
     request: &Request,
@@ -235,7 +247,7 @@ pub fn partial_bundling(
     let mut skipped = Vec::new();
     for (index, stack) in assembly.stacks.iter().enumerate() {
         let assets = file_assets(stack, read_document);
-        let has_all_assets = assets.iter().all(|asset| asset.path.is_some());
+        let has_all_assets = !assets.iter().any(ListedFileAsset::is_skipped);
 
         if has_all_assets && assets.iter().any(ListedFileAsset::is_staged) {
             bundled.push(stack.artifact.display_name.clone());
@@ -266,6 +278,7 @@ impl ListedFileAsset {
     }
 }
 
+/// Reads the file assets of a stack. It does not use `AssetManifest::parse`, which refuses the paths of skipped assets.
 fn file_assets(stack: &AssemblyStack, read_document: Documents<'_>) -> Vec<ListedFileAsset> {
     let mut assets = Vec::new();
     for manifest in stack.asset_manifests.iter().filter_map(|path| read_document(path)) {

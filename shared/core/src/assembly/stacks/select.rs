@@ -45,9 +45,11 @@ pub struct Request {
 /// Which stacks are selected only because a selected stack imports one of their exports by its name (requirement E13).
 ///
 /// For example, `Api` imports `TableName`, which `Data` exports, and no manifest declares that dependency. A deploy of
-/// `Api` adds `Data` only if the export does not exist yet. The core cannot look that up. So `read-assembly` first
-/// selects with an empty `OfMissing`, looks up the `expected_exports` of the result, and selects again with those that
-/// are missing.
+/// `Api` adds `Data` only if the export does not exist yet.
+///
+/// The core cannot look that up in AWS, so `read-assembly` selects twice. The first selection adds no exporter, and
+/// lists `TableName` in `expected_exports`. If that export turns out to be missing, the second selection gets it in
+/// `OfMissing`.
 #[derive(Clone, Debug)]
 pub enum Exporters {
     /// All stacks that have an imported export.
@@ -61,7 +63,7 @@ impl Exporters {
     pub const NONE: Self = Self::OfMissing(BTreeSet::new());
 
     /// Whether the stack that has this export is to be selected.
-    fn include(&self, export: &AppExport) -> bool {
+    fn selects_producer_of(&self, export: &AppExport) -> bool {
         match self {
             Self::All => true,
             Self::OfMissing(missing) => missing.contains(export),
@@ -85,10 +87,11 @@ pub(crate) struct StackToDeploy {
     /// Whether the stack was not requested, but is needed by a requested one.
     pub included_as_dependency: bool,
     /// The stacks of the run that have to be deployed before this one, according to the manifests and the templates.
-    /// Those that follow from the dependencies of others are left out.
+    /// Indirect dependencies are left out: if `Web` needs `Api` and `Data`, and `Api` needs `Data`, `Web` lists only
+    /// `Api`.
     pub dependencies: Vec<RecordKey>,
-    /// The stacks of the account that the manifests name as dependencies. Unlike `dependencies`, this also has stacks
-    /// that are not selected, and has none that only a template shows.
+    /// The stacks of the account that the manifests name as dependencies, whether or not they are selected. An import
+    /// that only a template shows is not among them.
     pub declared_dependencies: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
     pub producers_in_other_accounts: Vec<usize>,
@@ -176,9 +179,11 @@ impl StackSelector {
         record_key(self.assembly.stacks.get(index)?, &self.request).ok()
     }
 
-    /// Returns the stacks whose templates have to be read because they may export what a selected stack
-    /// imports. The list is empty if the selected stacks export everything that is imported, which is always
-    /// true for imports that CDK itself creates.
+    /// Returns the stacks whose templates have to be read because they may export what a selected stack imports. These
+    /// are the unread stacks of this account in the regions of the unresolved imports.
+    ///
+    /// An import that CDK has generated is never unresolved, because the manifest declares its exporter as a
+    /// dependency. So the list is usually empty unless the app calls `Fn.importValue` itself.
     pub(crate) fn possible_exporters(&self) -> Vec<usize> {
         if self.request.exclusively {
             return Vec::new();
@@ -228,8 +233,10 @@ impl StackSelector {
 
         let mut choice = ExporterChoice::default();
         for UnresolvedImport { consumer, region, export } in self.unresolved_imports() {
+            // If no stack of the app has the export, it has to come from a stack outside of the app.
             let Some(exporters) = unselected_exporters.get(&(region, export)) else { continue };
             let exporters = self.prefer_stage_of(consumer, exporters);
+            // If several stacks still export the name, none is added.
             let &[exporter] = exporters.as_slice() else {
                 choice.notices.push(self.ambiguous_import_notice(consumer, export, &exporters));
                 continue;
@@ -237,7 +244,7 @@ impl StackSelector {
 
             let Some(producer) = self.key(exporter) else { continue };
             let app_export = AppExport { producer, name: export.into() };
-            if self.request.exporters.include(&app_export) {
+            if self.request.exporters.selects_producer_of(&app_export) {
                 choice.stacks_to_add.insert(exporter);
                 choice.notices.push(format!(
                     "stack {} is included: {} imports `{export}` from it",
@@ -263,8 +270,8 @@ impl StackSelector {
         exporters
     }
 
-    /// Returns those of the `exporters` that are in the stage of the consumer, or all of them if none is. Several
-    /// stages may export the same name.
+    /// Returns the `exporters` that are in the stage of the consumer, or all of them if none is. For example,
+    /// `Dev/Data` and `Prod/Data` both export `TableName`. An import in `Prod/Api` then means `Prod/Data`.
     fn prefer_stage_of(&self, consumer: usize, exporters: &[usize]) -> Vec<usize> {
         let stage = self.folder(consumer);
         let in_same_stage: Vec<usize> =
@@ -283,9 +290,9 @@ impl StackSelector {
         )
     }
 
-    /// Sorts the selected stacks. Each one comes after the stacks on which it depends according to the
-    /// manifests, after those whose exports it imports, and after those whose outputs it reads. It also comes after those whose SSM
-    /// parameters it reads, unless these depend on it.
+    /// Sorts the selected stacks. A stack comes after its dependencies in the manifests, and after the stacks whose
+    /// exports it imports or whose outputs it reads. It also comes after the stacks that create SSM parameters that it
+    /// reads, unless that would close a cycle.
     ///
     /// Fails with `CircularDependency` or `InvalidAssembly`.
     pub fn finish(&self) -> Result<Vec<StackToDeploy>> {
@@ -343,7 +350,11 @@ impl StackSelector {
         })
     }
 
-    /// Returns the dependencies of every stack, from the manifests and from the templates.
+    /// Returns the dependencies from the manifests for every stack, and those from the templates for the selected
+    /// stacks.
+    ///
+    /// Unselected stacks are included, because they can link selected ones. If `Web` depends on `Api`, and `Api` on
+    /// `Data`, then `Web` comes after `Data` even in a run without `Api`.
     fn dependencies(&self) -> Dependencies {
         let mut dependencies = Dependencies::new();
         for (index, stack) in self.assembly.stacks.iter().enumerate() {
@@ -370,7 +381,8 @@ impl StackSelector {
             dependencies.entry(*index).or_default().extend(producers);
         }
 
-        // A read of an SSM parameter orders two stacks only if that closes no cycle.
+        // Two stacks may each read an SSM parameter of the other. Unlike a cycle of imports, that is not refused: the
+        // read that would close the cycle does not affect the order.
         add_without_cycles(&mut dependencies, self.parameter_reads(&keys));
         dependencies
     }
@@ -491,8 +503,10 @@ impl StackSelector {
 }
 
 /// Returns the construct path of a stack's stage, if the patterns name no stack in that stage. The CDK CLI would not
-/// deploy the stack then. The pattern `*` does not count as naming a stack. Returns `None` for a stack outside of
-/// stages.
+/// deploy the stack then. Returns `None` for a stack outside of stages.
+///
+/// For example, the result for `Prod/Api` is `Prod` with no pattern or with `*`, which does not count as naming a
+/// stack. It is `None` with the pattern `Prod/Web`.
 pub(crate) fn unnamed_stage(
     assembly: &Assembly,
     patterns: &[String],
@@ -513,10 +527,13 @@ pub(crate) fn unnamed_stage(
     Some(stage.to_owned())
 }
 
-/// Finds the stacks that a name or glob names. A name is compared with stack names first, then with display
-/// names, then with artifact ids. A glob that contains `/` is compared with display names only. Any other
-/// glob is compared with stack names and artifact ids too, so that `*` matches every stack at any depth. A leading `/`
-/// makes a name a display name.
+/// Finds the stacks that a name or glob names. The first of these comparisons that matches any stack decides:
+///
+/// - the stack name, such as `Prod-Api`;
+/// - the display name, such as `Prod/Api`, with or without a leading `/`;
+/// - the artifact id;
+/// - the pattern as a glob. A glob with `/` is compared only with display names. Any other glob is compared with all
+///   three names, so that `*` also matches the stacks in stages.
 pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
     let by_name = stacks_where(assembly, |stack| stack.name == pattern);
     if !by_name.is_empty() {
@@ -580,8 +597,8 @@ pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
         .detail("stacks", names)
 }
 
-/// Whether the last parts of two names, such as `Api` of `Prod/Api`, are unlike each other. A common stage alone would otherwise make one
-/// name look like a misspelling of the other.
+/// Whether two names both have a `/` or `-`, and their last parts are unlike each other. For example, `Production/Api`
+/// and `Production/Web` share most of their letters, but one is not a misspelling of the other.
 fn last_parts_are_unlike(given: &str, name: &str) -> bool {
     match (given.rsplit_once(['/', '-']), name.rsplit_once(['/', '-'])) {
         (Some((_, given)), Some((_, name))) => nearest(given, [name]).is_none(),
@@ -605,7 +622,7 @@ fn every_stack(assembly: &Assembly, request: &Request, notices: &mut Vec<String>
     }
     let all: Vec<usize> = (0..assembly.stacks.len()).collect();
     keep_own_account(assembly, request, &all, notices)
-        .ok_or_else(|| wrong_account(assembly, request, &all, "every stack of the assembly"))
+        .ok_or_else(|| wrong_account_error(assembly, request, &all, "every stack of the assembly"))
 }
 
 /// Selects the stacks that the input names.
@@ -624,7 +641,12 @@ fn requested_stacks(
         } else if let Some(in_account) = keep_own_account(assembly, request, &matching_stacks, notices) {
             selected.extend(in_account);
         } else {
-            errors.push(wrong_account(assembly, request, &matching_stacks, &format!("stack `{pattern}`")));
+            errors.push(wrong_account_error(
+                assembly,
+                request,
+                &matching_stacks,
+                &format!("stack `{pattern}`"),
+            ));
         }
     }
     Error::all(errors)?;
@@ -680,7 +702,13 @@ fn foreign_account<'a>(assembly: &'a Assembly, request: &Request, index: usize) 
     (account != request.account.as_str()).then_some(account)
 }
 
-fn wrong_account(assembly: &Assembly, request: &Request, stack_indices: &[usize], subject: &str) -> Error {
+/// Creates the error for stacks that all belong to other accounts. `subject` is what the message calls them.
+fn wrong_account_error(
+    assembly: &Assembly,
+    request: &Request,
+    stack_indices: &[usize],
+    subject: &str,
+) -> Error {
     let accounts: BTreeSet<&str> =
         stack_indices.iter().filter_map(|index| foreign_account(assembly, request, *index)).collect();
     let account_list = accounts.iter().copied().collect::<Vec<_>>().join(", ");

@@ -35,7 +35,8 @@ pub struct Selection {
     pub app: BTreeSet<RecordKey>,
     /// The construct paths of the stacks in `app`.
     pub stack_paths: BTreeMap<RecordKey, String>,
-    /// The stacks in `app` that are not selected, each with the folder of its stage. That is empty outside of stages.
+    /// The stacks in `app` that are not selected, each with the folder of its stage, such as `assembly-Prod`. The
+    /// folder is empty for a stack outside of stages.
     pub unselected: BTreeMap<RecordKey, String>,
     /// The exports of unselected stacks that the selected ones import, and that therefore have to exist already.
     pub expected_exports: BTreeSet<AppExport>,
@@ -73,8 +74,8 @@ pub struct SelectedStack {
     pub execution_role: Option<String>,
     /// The address to which the CDK CLI would upload the template. It contains placeholders.
     pub template_url: Option<String>,
-    /// The stacks of this selection that have to be deployed before this one, without those that follow from
-    /// the dependencies of others.
+    /// The stacks of this selection that have to be deployed before this one. Indirect dependencies are left out: if
+    /// `Web` needs `Api` and `Data`, and `Api` needs `Data`, `Web` lists only `Api`.
     pub dependencies: Vec<RecordKey>,
     /// The stacks of the account that the manifests name as dependencies, selected or not. They are kept for the record
     /// of the stack. The order of the run follows `dependencies` instead, which also covers imports and reads of
@@ -115,9 +116,11 @@ impl Selection {
         levels
     }
 
-    /// Adds stacks that the assembly has not selected, such as followers or stacks to prune, and sorts all stacks
-    /// again. `producers` maps each stack to those that have to come before it. Such a dependency is added if at least
-    /// one of its two stacks is among the `added`, unless it would close a cycle.
+    /// Adds stacks that were not selected from the assembly, such as followers or stacks to prune, and sorts all stacks
+    /// again.
+    ///
+    /// `producers` maps each stack to the stacks that have to come before it. Only the pairs with at least one `added`
+    /// stack become dependencies. A pair that would close a cycle is skipped.
     ///
     /// Never fails in practice, because no cycle is created.
     pub fn add(
@@ -127,7 +130,7 @@ impl Selection {
     ) -> Result<()> {
         let first_added = self.stacks.len();
         self.stacks.extend(added);
-        self.order_from(first_added, producers)
+        self.add_dependencies_and_sort(first_added, producers)
     }
 
     /// Makes each stack depend on its `producers`, unless that would close a cycle, and sorts the stacks again.
@@ -135,11 +138,14 @@ impl Selection {
         &mut self,
         producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     ) -> Result<()> {
-        self.order_from(0, producers)
+        // All stacks count as added, so every pair in `producers` is considered.
+        let first_added = 0;
+        self.add_dependencies_and_sort(first_added, producers)
     }
 
-    /// Adds the dependencies from `producers` in which the consumer or the producer is at the position `first_added` or later.
-    fn order_from(
+    /// Adds dependencies from `producers`, and sorts the stacks. The stacks from the position `first_added` on are the
+    /// *added* stacks. A dependency counts only if its consumer or its producer is one of them.
+    fn add_dependencies_and_sort(
         &mut self,
         first_added: usize,
         producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
@@ -148,9 +154,9 @@ impl Selection {
         let mut dependencies = self.dependencies(&positions);
 
         let mut additions = Vec::new();
-        // Of the dependencies in a cycle, the one that is added last is dropped. An added stack is in the run to get
-        // new values from its producers, so its dependencies have to be added first. The added stacks are at the end of
-        // the list, which is why the loop runs backwards.
+        // The loop runs backwards, so that the dependencies of the added stacks come first. `add_without_cycles`
+        // prefers earlier entries if there is a cycle. That matters for a follower, which is in the run only to get new
+        // values from its producers, and so has to come after them.
         for (consumer, stack) in self.stacks.iter().enumerate().rev() {
             for key in producers.get(&stack.key()).into_iter().flatten() {
                 if let Some(&producer) = positions.get(key)
@@ -181,8 +187,8 @@ impl Selection {
         dependencies
     }
 
-    /// Removes the stacks for which `is_left_out` returns true. A stack that depends on one of them now depends on
-    /// the dependencies of the removed one.
+    /// Removes the stacks for which `is_left_out` returns true, and keeps the order of the others. For example, `Web`
+    /// depends on `Api`, and `Api` on `Data`. If `Api` is left out, `Web` depends on `Data`.
     ///
     /// Never fails in practice, because removing stacks cannot create a cycle.
     pub fn leave_out(&mut self, is_left_out: impl Fn(&SelectedStack) -> bool) -> Result<()> {
@@ -197,7 +203,8 @@ impl Selection {
         self.sort(&dependencies, &kept)
     }
 
-    /// Keeps the stacks at these positions, in the order of their dependencies.
+    /// Sorts the stacks by `dependencies`, and drops those whose positions are not in `kept`. It also replaces the
+    /// field `dependencies` of each stack.
     fn sort(&mut self, dependencies: &Dependencies, kept: &BTreeSet<usize>) -> Result<()> {
         let order = sort_into_levels(dependencies, kept).map_err(|_| {
             Error::new(
@@ -231,8 +238,8 @@ pub(crate) fn sources(run: IndexMap<String, String>, manifest: IndexMap<String, 
     }
 }
 
-/// Returns the pseudo parameters of a stack before its record has been read. Instead of the real stack id
-/// they have one of the same form, because templates split it.
+/// Returns the pseudo parameters of a stack before its record has been read. The real `AWS::StackId` is not known yet.
+/// The placeholder is a well-formed ARN, because templates take the id apart with `Fn::Split`.
 pub(crate) fn pseudo(key: &RecordKey, account: &Account, notification_arns: &[String]) -> PseudoParameters {
     let partition = key.region.partition();
     PseudoParameters {
@@ -255,8 +262,8 @@ impl SelectedStack {
         [self.name.as_str(), &self.display_name, &self.id]
     }
 
-    /// Takes the tags and the topics that an input gives to all stacks. As in the CDK command line tool, its tags replace those
-    /// of the assembly, and its topics are added.
+    /// Applies the tags and the SNS topics that the input gives to all stacks, as the CDK CLI does. If the input has
+    /// any tags, they replace all tags of the assembly. The topics of the input are added to those of the assembly.
     pub fn apply_tags_and_topics(&mut self, input: &DeployInput) {
         if !input.stack_tags.is_empty() {
             self.tags = input.stack_tags.clone().into_iter().collect();
@@ -279,8 +286,7 @@ impl SelectedStack {
         sources(run.for_stack(self.names()), self.parameters.clone())
     }
 
-    /// Returns the pseudo parameters before the record has been read. Instead of the real stack id they have
-    /// one of the same form.
+    /// Returns the pseudo parameters before the record has been read, with a placeholder as `AWS::StackId`.
     pub fn pseudo(&self) -> PseudoParameters {
         pseudo(&self.key(), &self.account, &self.notification_arns)
     }
@@ -348,7 +354,9 @@ impl SelectedStack {
     pub fn check_synthesizer(&self) -> Result<()> {
         let legacy_asset_names = self.facts.legacy_asset_parameters.iter().chain(&self.legacy_assets);
         let legacy_asset_names: Vec<&str> = legacy_asset_names.map(String::as_str).take(MAX_LISTED).collect();
-        if !self.asset_manifests.is_empty() || legacy_asset_names.is_empty() {
+        // The legacy synthesizer writes no asset manifest, so a stack that has one is accepted.
+        let has_legacy_assets = self.asset_manifests.is_empty() && !legacy_asset_names.is_empty();
+        if !has_legacy_assets {
             return Ok(());
         }
         Err(Error::new(
