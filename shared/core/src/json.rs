@@ -1,9 +1,8 @@
-//! This module reads JSON that others write: templates, documents of an assembly, models of resources,
-//! responses of handlers.
+//! Reads JSON that others write, such as templates, the documents of an assembly, the models of resources and the
+//! responses of handlers. It also has small functions that walk and convert JSON values.
 //!
-//! All of it ends up in records and journals, which have to stay readable. Therefore one limit applies to the
-//! nesting of every such document. It leaves room for the levels that records and journals add around a
-//! value.
+//! That JSON ends up in records and journals, and cdkd has to be able to parse these again. So `MAX_DEPTH` limits the
+//! nesting of every such document. The limit leaves room for the levels that records and journals add around a value.
 
 use serde_json::Value;
 
@@ -36,8 +35,8 @@ pub fn read(bytes: &[u8]) -> Result<Value, Fault> {
     }
 }
 
-/// Returns a file in UTF-8 without a byte order mark. Editors of Windows write such a mark, and the `>` of PowerShell 5 writes
-/// UTF-16.
+/// Returns a file in UTF-8 without a byte order mark. Editors on Windows write such a mark, and the `>` of PowerShell 5
+/// writes UTF-16. A file that looks like UTF-16, but is not valid, is returned unchanged.
 pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
     let decoded = match file.as_slice() {
         [0xef, 0xbb, 0xbf, after_mark @ ..] => return after_mark.to_vec(),
@@ -64,12 +63,14 @@ fn decode_utf16(bytes: &[u8], decode_unit: fn([u8; 2]) -> u16) -> Option<String>
     String::from_utf16(&units).ok()
 }
 
-/// Replaces each comma after the last item of a list or an object by a space, so that all else keeps its line and column.
+/// Replaces each trailing comma with a space: `[1, 2,]` becomes `[1, 2 ]`. All other characters keep their line and
+/// column, so a later parse error points to the right place.
 pub(crate) fn without_trailing_commas(mut document: Vec<u8>) -> Vec<u8> {
     let mut position = Position::OutsideString;
     let mut follows_value = false;
-    // A comma that follows a value, as long as only white space has followed the comma.
-    let mut last_comma: Option<&mut u8> = None;
+    // This is the comma that is trailing if a `]` or `}` comes next. Only a comma after a value qualifies, so `[,]` and
+    // `[1,,]` stay invalid.
+    let mut candidate_comma: Option<&mut u8> = None;
 
     for byte in &mut document {
         let current = *byte;
@@ -80,8 +81,8 @@ pub(crate) fn without_trailing_commas(mut document: Vec<u8>) -> Vec<u8> {
         }
 
         if current == b',' && follows_value {
-            last_comma = Some(byte);
-        } else if let Some(comma) = last_comma.take()
+            candidate_comma = Some(byte);
+        } else if let Some(comma) = candidate_comma.take()
             && matches!(current, b']' | b'}')
         {
             *comma = b' ';
@@ -152,7 +153,8 @@ fn depth_of_text(bytes: &[u8]) -> usize {
     deepest
 }
 
-/// Returns the items of a field that is a list or a single value.
+/// Returns the items of a field that is a list or a single value, like the `Action` of an IAM statement. `null` has no
+/// items.
 pub(crate) fn items_or_single(value: &Value) -> &[Value] {
     match value {
         Value::Null => &[],

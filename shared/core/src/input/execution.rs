@@ -43,8 +43,9 @@ pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<S
     Ok((parsed, warnings))
 }
 
-/// Copies the known fields of an input one by one, and parses the copy after each. So the first failure tells which
-/// field is wrong.
+/// Copies the known fields of an input one by one into an empty object, and parses that copy after each field. So the
+/// first failure tells which field is wrong. This works because `T` has a default for each field. Unknown fields and
+/// fields that are `null` are never copied.
 fn parse_field_by_field<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<T> {
     let fields = (form.fields)();
     let mut copy = Value::Object(Map::new());
@@ -53,7 +54,8 @@ fn parse_field_by_field<T: DeserializeOwned>(input: &Value, form: &Form) -> Resu
     for Field { path, expected } in &fields {
         let Some(value) = field_at(input, path) else { continue };
 
-        // An object such as `options` begins empty, because its fields follow in later rounds.
+        // An object such as `options` is copied without its content. Its fields, such as `options.dryRun`, follow it in
+        // `fields`, so an error names the inner field.
         if value.is_object() && has_subfields(&fields, path) {
             set_field(&mut copy, path, Value::Object(Map::new()));
         } else {
@@ -79,6 +81,7 @@ fn field_at<'i>(input: &'i Value, path: &str) -> Option<&'i Value> {
     Some(value)
 }
 
+/// Sets the value at a path. As in `field_at`, the path has one or two levels.
 fn set_field(input: &mut Value, path: &str, value: Value) {
     let (parent, name) = split_path(path);
     if parent.is_empty() {
@@ -88,6 +91,7 @@ fn set_field(input: &mut Value, path: &str, value: Value) {
     }
 }
 
+/// Whether `fields` lists fields below `path`. It does for `options`, but not for `parameters`, which takes any names.
 fn has_subfields(fields: &[Field], path: &str) -> bool {
     fields.iter().any(|field| {
         let (parent, _) = split_path(&field.path);

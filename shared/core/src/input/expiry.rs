@@ -51,21 +51,22 @@ impl Expiry {
         }
     }
 
-    /// Returns when a stack expires after a deploy at the time `now`. `before` is the expiry that it has had so far. In
-    /// both, `None` means that the stack never expires.
+    /// Returns when a stack expires after a deploy at the time `now`. `None` means that the stack never expires, both
+    /// in the result and in `previous_expiry`.
     ///
-    /// `Never` removes an expiry. An existing stack without an expiry does not get one, and an expiry never moves to an
-    /// earlier time.
+    /// - `Never` removes an expiry.
+    /// - An existing stack without an expiry does not get one. So `expireIn` cannot make a permanent stack expire.
+    /// - An expiry never moves to an earlier time. If a stack has three days left, `1h` does not change that.
     pub fn expiry_after_deploy(
         self,
-        before: Option<Timestamp>,
-        is_new: bool,
+        previous_expiry: Option<Timestamp>,
+        is_new_stack: bool,
         now: Timestamp,
     ) -> Option<Timestamp> {
         let Self::After(lifetime) = self else { return None };
-        match before {
-            Some(previous_expiry) => Some(previous_expiry.max(now + lifetime)),
-            None if is_new => Some(now + lifetime),
+        match previous_expiry {
+            Some(previous) => Some(previous.max(now + lifetime)),
+            None if is_new_stack => Some(now + lifetime),
             None => None,
         }
     }

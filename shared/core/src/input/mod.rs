@@ -36,6 +36,7 @@ const MAX_SHOWN_CHARACTERS: usize = 80;
 pub struct Form {
     /// How messages call the input.
     pub name: &'static str,
+    /// Lists the fields. It is a function, because a `Form` is a constant and most lists are derived from a JSON schema.
     fields: fn() -> Vec<fields::Field>,
     /// Whether the action never changes anything, so that a request for a dry run can be ignored.
     only_reads: bool,
@@ -48,17 +49,18 @@ pub struct Form {
 /// Returns `InvalidInput` for a field that differs from a known one only by case, separators, a small typo or its level, and for
 /// one that asks for a dry run where there is none.
 pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
-    let paths = &[form.fields(), vec![STARTED_BY.to_owned()]].concat();
-    let mut check = Check { input, form, paths, ignored: Vec::new(), refused: Vec::new() };
+    let known_paths = &[form.fields(), vec![STARTED_BY.to_owned()]].concat();
+    let mut check = Check { input, form, known_paths, ignored: Vec::new(), refused: Vec::new() };
 
-    // The path of the top level is empty.
-    check.check_known_object("", input);
+    let top_level_path = "";
+    check.check_known_object(top_level_path, input);
     check.refused.truncate(MAX_NAMED_FIELDS);
     Error::all(check.refused)?;
     Ok(form.warnings_about_ignored(&check.ignored))
 }
 
-/// Puts warnings before those that a response has. Without any, the response stays as it is.
+/// Puts `warnings` at the start of the list `warnings` of a response. If there are none to add, the response stays as
+/// it is.
 pub fn with_warnings(mut response: Value, warnings: &[String]) -> Value {
     if !warnings.is_empty()
         && let Some(fields) = response.as_object_mut()
@@ -122,12 +124,12 @@ impl Form {
     }
 }
 
-/// What was found in an input so far.
+/// The check of one input, with the unknown fields that it has found so far.
 struct Check<'a> {
     input: &'a Value,
     form: &'a Form,
     /// The paths of the known fields, such as `options.dryRun`.
-    paths: &'a [String],
+    known_paths: &'a [String],
     /// The paths of the unknown fields. They become warnings, unless `refused` has an error.
     ignored: Vec<String>,
     refused: Vec<Error>,
@@ -176,7 +178,9 @@ impl<'a> Check<'a> {
     fn misplaced_field(&self, name: &str, value: &Value) -> Option<&'a str> {
         let similar_field = self.most_similar_field(name)?;
 
-        // The caller's own data may have a `startedBy`, and may repeat a value that the input also has in the right field.
+        // Two cases are the caller's own data, and no mistake. A pipeline's metadata may have its own `startedBy`. It
+        // may also repeat a real field with the same value, as in `{"region": "eu-west-1", "build": {"region":
+        // "eu-west-1"}}`.
         let is_callers_data = similar_field == STARTED_BY || value_at(self.input, similar_field) == value;
         if is_callers_data { None } else { Some(similar_field) }
     }
@@ -184,7 +188,7 @@ impl<'a> Check<'a> {
     /// Returns the path of the known field that a name resembles most, at any level of the input.
     fn most_similar_field(&self, name: &str) -> Option<&'a str> {
         let mut candidates = Vec::new();
-        for path in self.paths {
+        for path in self.known_paths {
             let (_, known_name) = split_path(path);
             let Some(typos) = typos(name, known_name) else { continue };
             // `startedAt` and `startedOn` are not misspellings of `startedBy`.
@@ -199,11 +203,11 @@ impl<'a> Check<'a> {
     }
 
     fn is_known_field(&self, parent: &str, name: &str) -> bool {
-        self.paths.iter().any(|known_path| split_path(known_path) == (parent, name))
+        self.known_paths.iter().any(|known_path| split_path(known_path) == (parent, name))
     }
 
     fn has_known_subfields(&self, path: &str) -> bool {
-        self.paths.iter().any(|known_path| {
+        self.known_paths.iter().any(|known_path| {
             let (parent, _) = split_path(known_path);
             parent == path
         })
@@ -216,6 +220,7 @@ impl<'a> Check<'a> {
     }
 }
 
+/// Whether a field such as `dryrun` or `isDryRun` has any value but `false`.
 fn asks_for_dry_run(name: &str, value: &Value) -> bool {
     let resembles_dry_run = typos(name, "dryRun").is_some();
     resembles_dry_run && *value != false

@@ -4,10 +4,13 @@
 //! A template is identified by its *position* in the app's list of templates. [`References`] chooses what `Ref` and
 //! `Fn::GetAtt` evaluate to, since the resources may not exist. `values.rs` builds one `App` for each choice.
 //!
-//! For example, a function has the layer `Fn::ImportValue: Shared`, and the template at position 0 exports
-//! `Ref: Layer` under that name. With `Symbolic`, the import evaluates to a *marker*, a text that stands for the
-//! resource `Layer` of template 0, so that its asset can be found. With `Recorded` it is unknown, and with `Described`
-//! it is the text `(export Shared)`.
+//! For example, a function has the layer `Fn::ImportValue: Shared`, and the template at position 0 exports `Ref: Layer`
+//! under that name. The import then evaluates as follows:
+//!
+//! - With `Symbolic`, it is a *marker*: a text that stands for the resource `Layer` of template 0. The marker leads to
+//!   the layer's asset.
+//! - With `Recorded`, it is unknown.
+//! - With `Described`, it is the text `(export Shared)`.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -37,7 +40,7 @@ const MARKER_PREFIX: &str = "\u{1}resource ";
 /// What is known of an app besides its templates.
 #[derive(Default)]
 pub struct DeploymentFacts {
-    /// The account and the region of the stacks to which the app gives none.
+    /// The account and the region for environment-agnostic stacks, which have no `env` in the app.
     pub account: Option<String>,
     pub region: Option<String>,
     /// The parameter values of the last deploy, by the name of the stack.
@@ -55,14 +58,15 @@ pub(super) enum References {
     Symbolic,
     /// The resources of the stack have their recorded values, and those of other stacks are unknown.
     Recorded,
-    /// A reference becomes a description of its source, such as `(export Orders)`. This shows whether a variable was edited.
+    /// A reference becomes a description of its source, such as `(export Orders)`. Comparing the descriptions for the
+    /// current and the deployed template shows whether a variable now has another source.
     Described,
 }
 
 /// An evaluator for all templates of an app.
 pub(super) struct App<'a> {
     pub templates: &'a [DeclaredTemplate],
-    known: &'a DeploymentFacts,
+    facts: &'a DeploymentFacts,
     references: References,
     /// The parsed templates by position, filled on first use. `None` means that a template cannot be parsed.
     parsed: Vec<OnceCell<Option<ParsedTemplate>>>,
@@ -70,11 +74,12 @@ pub(super) struct App<'a> {
     in_progress: RefCell<BTreeSet<Evaluation>>,
 }
 
-/// A piece of work that may need the values of other templates, and through them its own result.
+/// The parsing of a template, or the evaluation of one of its outputs. Either may need the values of other templates,
+/// and these may in turn need its result.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Evaluation {
     position: usize,
-    /// The output that is evaluated. It is empty while the template itself is parsed.
+    /// The output that is evaluated. The name is empty for the parsing of the template.
     output_name: String,
 }
 
@@ -89,11 +94,11 @@ struct ParsedTemplate {
 impl<'a> App<'a> {
     pub fn new(
         templates: &'a [DeclaredTemplate],
-        known: &'a DeploymentFacts,
+        facts: &'a DeploymentFacts,
         references: References,
     ) -> Self {
         let parsed = templates.iter().map(|_| OnceCell::new()).collect();
-        Self { templates, known, references, parsed, in_progress: RefCell::default() }
+        Self { templates, facts, references, parsed, in_progress: RefCell::default() }
     }
 
     /// Evaluates an expression of the template at a position.
@@ -102,6 +107,7 @@ impl<'a> App<'a> {
             return unknown();
         };
         let view = &TemplateView { app: self, position };
+        // This evaluator reads nothing from AWS, so it has no results of lookups.
         let lookups = &Lookups::default();
         let scope =
             Scope { template, pseudo, parameters, conditions, resources: view, imports: view, lookups };
@@ -113,7 +119,7 @@ impl<'a> App<'a> {
         self.parsed(position).is_some_and(|parsed| parsed.conditions.get(condition) == Some(&false))
     }
 
-    /// Returns the position of the template and the logical id of the resource for which a symbolic value stands.
+    /// Returns the template position and the logical id in a marker. Returns `None` for any other value.
     pub fn resource_of(value: &Node) -> Option<(usize, &str)> {
         let (position, logical_id) = value.as_plain()?.strip_prefix(MARKER_PREFIX)?.split_once(' ')?;
         Some((position.parse().ok()?, logical_id))
@@ -128,19 +134,20 @@ impl<'a> App<'a> {
             &self.templates[position].manifests,
             &keys_of_app,
             deploy_target,
-            self.known.storage.as_ref(),
+            self.facts.storage.as_ref(),
         )
     }
 
     fn account(&self, position: usize) -> Option<&str> {
-        self.templates[position].account.as_deref().or(self.known.account.as_deref())
+        self.templates[position].account.as_deref().or(self.facts.account.as_deref())
     }
 
     fn region(&self, position: usize) -> Option<&str> {
-        self.templates[position].region.as_deref().or(self.known.region.as_deref())
+        self.templates[position].region.as_deref().or(self.facts.region.as_deref())
     }
 
-    /// Returns the account and the region of a template, with made-up ones where they are not known.
+    /// Returns the account and the region of a template, with made-up ones where they are not known. Returns `None` if
+    /// either is malformed.
     fn environment(&self, position: usize) -> Option<(Account, Region)> {
         let account = self.account(position).unwrap_or(SOME_ACCOUNT).parse().ok()?;
         let region = self.region(position).unwrap_or(SOME_REGION).parse().ok()?;
@@ -176,14 +183,17 @@ impl<'a> App<'a> {
         let (account, region) = self.environment(position)?;
         let root_key = RecordKey::new(declared.stack.parse().ok()?, region);
         let key = declared.path.record_key(&root_key);
-        let mut pseudo = selection::pseudo(&key, &account, &[]);
+        let no_notification_arns = &[];
+        let mut pseudo = selection::pseudo(&key, &account, no_notification_arns);
+        // The record of a nested stack is called `Web~Child`, but its `AWS::StackName` is `Web-Child`.
         pseudo.stack_name = flatten(&pseudo.stack_name);
 
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
         let declared_parameters = known_parameters(&template, &self.parameter_sources(position));
 
-        // The evaluator needs all pseudo parameters, so `pseudo` has made-up values for those that are not known. They
-        // must not decide a condition or reach a variable.
+        // The evaluator needs all pseudo parameters, so `pseudo` has made-up values for the unknown ones, such as the
+        // account of an environment-agnostic stack. A made-up value must not decide a condition or reach an environment
+        // variable.
         let mut parameters = declared_parameters.clone();
         self.hide_made_up_pseudo_parameters(position, &mut parameters);
         if self.references == References::Described {
@@ -194,8 +204,9 @@ impl<'a> App<'a> {
         let template = expanded.unwrap_or(template);
         let conditions = known_conditions(&template, &parameters, &pseudo);
 
-        // A symbolic evaluation finds assets by their addresses, which may contain the account and the region. An
-        // address has to be a complete text for that, so the made-up pseudo parameters are no longer hidden.
+        // A symbolic evaluation finds assets by their addresses. An image's address, for example, contains the account
+        // and the region, and would be unknown without them. So the made-up values apply again, now that the conditions
+        // are decided.
         if self.references == References::Symbolic {
             parameters = declared_parameters;
         }
@@ -230,7 +241,7 @@ impl<'a> App<'a> {
 
         let manifest: IndexMap<String, Value> =
             declared.parameters.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
-        let previous = self.known.parameters.get(&declared.stack).cloned().unwrap_or_default();
+        let previous = self.facts.parameters.get(&declared.stack).cloned().unwrap_or_default();
         ParameterSources { manifest, previous: previous.into_iter().collect(), ..ParameterSources::default() }
     }
 
@@ -295,7 +306,8 @@ impl<'a> App<'a> {
     }
 }
 
-/// Describes each parameter of an SSM type by its default, which names the SSM parameter that has the value.
+/// Gives each parameter of a type `AWS::SSM::Parameter::Value<…>` an unknown value whose reason is the parameter's
+/// default. The default is the name of the SSM parameter, so another name shows as another source.
 fn describe_ssm_parameters(template: &Template, parameters: &mut BoundParameters) {
     for (name, parameter) in template.parameters.iter().filter(|(_, parameter)| parameter.is_fetched()) {
         let source = Reason::Other(parameter.default.clone().unwrap_or_default());
@@ -315,7 +327,7 @@ impl TemplateView<'_, '_> {
     }
 
     fn record(&self) -> Option<Recorded<'_>> {
-        self.app.known.records.get(&self.template().path).map(Recorded)
+        self.app.facts.records.get(&self.template().path).map(Recorded)
     }
 
     /// Evaluates an export in the stack of the app that has it. Returns `None` unless exactly one output has that export name.
@@ -378,8 +390,8 @@ impl Resources for TemplateView<'_, '_> {
     }
 }
 
-/// With `References::Recorded`, values of other stacks stay unknown, because only their last deploys say what they
-/// export.
+/// With `References::Recorded`, imports and outputs of other stacks stay unknown. Only the last deploy of the other
+/// stack says what it exports, and `DeploymentFacts::records` does not have that stack.
 impl Imports for TemplateView<'_, '_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(match self.app.references {

@@ -67,7 +67,8 @@ impl Function {
         plain(field(properties, "FunctionName"))
     }
 
-    /// Returns the variables that Lambda sets, and then those of the function. `name` is that of the deployed function.
+    /// Returns the variables that Lambda sets, followed by the variables that the function declares. `name` is the name
+    /// of the deployed function.
     pub fn environment(properties: &Node, name: &str) -> Vec<Variable> {
         let mut variables: Vec<Variable> = Vec::new();
         for (variable, value) in variables_of_lambda(properties, name) {
@@ -77,19 +78,23 @@ impl Function {
         }
 
         let environment = field(properties, "Environment");
+        let is_environment_known = *environment != Node::NoValue;
         match field(environment, "Variables") {
             Node::Map(declared) => {
                 variables.extend(declared.iter().map(|(name, value)| (name.clone(), value.scalar_text())));
             }
             // The function declares no variables.
-            Node::Null if *environment != Node::NoValue => {}
+            Node::Null if is_environment_known => {}
             // `Environment` or its `Variables` are not known. That is reported as one unresolved variable.
             _ => variables.push(("Environment".to_owned(), None)),
         }
         variables
     }
 
-    /// Fails with `InvalidInput` if it cannot run here, and with `UnsupportedAsset` if the assembly lacks its code.
+    /// Reads how the function is run.
+    ///
+    /// Fails with `InvalidInput` if the function cannot run locally, as with an EFS file system or a Java runtime.
+    /// Fails with `UnsupportedAsset` if the assembly lacks its code.
     pub fn new(values: &Values<'_>) -> Result<Self> {
         let properties = &values.properties;
         refuse_if_set(properties, &["FileSystemConfigs"])?;
@@ -165,12 +170,15 @@ struct Layers {
     missing: Vec<String>,
 }
 
+/// Finds the code of each layer. A layer that the app does not build, such as a public one that is given by its ARN, is
+/// missing.
 fn find_layers(values: &Values<'_>) -> Layers {
     let symbolic_layers = field(&values.symbolic, "Layers");
     let arns = items(field(&values.properties, "Layers"));
 
     let mut layers = Layers::default();
     if matches!(symbolic_layers, Node::Unknown(_)) {
+        // The whole list is unknown, so the message can only say "the layer that `Layers` names".
         layers.missing.push("that `Layers` names".to_owned());
     }
     for (index, layer) in items(symbolic_layers).iter().enumerate() {
@@ -205,7 +213,8 @@ fn variables_of_lambda(properties: &Node, name: &str) -> Vec<(&'static str, Opti
     ]
 }
 
-/// Returns the code of the layer for which a symbolic value stands.
+/// Returns the code of a layer of the app. `layer` is an item of the symbolic `Layers`. Returns `None` unless the item
+/// is the marker of a resource whose `Content` is an asset.
 fn layer_code(app: &App<'_>, layer: &Node) -> Option<SourceOfCode> {
     let (position, logical_id) = App::resource_of(layer)?;
     let properties = &app.templates.get(position)?.document["Resources"][logical_id]["Properties"];
@@ -223,16 +232,14 @@ fn code_of_asset(app: &App<'_>, location: &Node) -> Option<SourceOfCode> {
     }
 }
 
+/// Returns the asset that any stack of the app publishes under `s3_key`.
 fn find_file_asset<'a>(app: &App<'a>, s3_key: &str) -> Option<&'a FileAsset> {
     for (position, template) in app.templates.iter().enumerate() {
         let redirections = app.assets(position);
         for asset in template.manifests.iter().flat_map(|manifest| manifest.files.values()) {
-            // `fill_placeholders` replaces the placeholders of a manifest, such as that for the account.
-            if asset
-                .destinations
-                .values()
-                .any(|destination| redirections.fill_placeholders(&destination.key) == s3_key)
-            {
+            // A key in a manifest may have placeholders, such as `${AWS::AccountId}`.
+            let mut destinations = asset.destinations.values();
+            if destinations.any(|destination| redirections.fill_placeholders(&destination.key) == s3_key) {
                 return Some(asset);
             }
         }

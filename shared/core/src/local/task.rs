@@ -40,6 +40,7 @@ pub struct Container {
     pub mounts: Vec<(String, String, bool)>,
     pub is_root_read_only: bool,
     pub is_essential: bool,
+    /// The names of the containers for which this container waits, each with the state that it has to reach.
     pub depends_on: Vec<(String, Condition)>,
     pub health_check: Option<HealthCheck>,
 }
@@ -81,7 +82,9 @@ impl Task {
         })
     }
 
-    /// Fails with `InvalidInput` if it cannot run here.
+    /// Reads the containers of a task definition, and sorts them into their start order.
+    ///
+    /// Fails with `InvalidInput` if the task cannot run locally, for example because it has an EFS volume.
     pub fn new(values: &Values<'_>) -> Result<Self> {
         refuse_external_volumes(&values.properties)?;
 
@@ -109,8 +112,10 @@ fn refuse_external_volumes(properties: &Node) -> Result<()> {
         for (name, value) in settings {
             let is_external = match name.as_str() {
                 "Name" => false,
+                // A `Host` without a `SourcePath` is an empty folder that lives only as long as the task.
                 "Host" => *field(value, "SourcePath") != Node::Null,
-                // Any other setting that is present or unknown, such as `EFSVolumeConfiguration`, counts as external.
+                // Any other setting counts as external if it is an object (`EFSVolumeConfiguration`), is unknown, or is
+                // true (`ConfiguredAtLaunch`).
                 _ => matches!(value, Node::Map(_) | Node::NoValue) || is_true(value),
             };
 
@@ -169,6 +174,7 @@ fn read_container(values: &Values<'_>, definition: &Node) -> Result<Container> {
     refuse_if_set(definition, UNSUPPORTED_SETTINGS)?;
 
     let name = name_of(definition);
+    // The symbolic form of the same container leads to the current asset of its image.
     let symbolic_definitions = items(field(&values.symbolic, "ContainerDefinitions"));
     let symbolic_definition =
         symbolic_definitions.iter().find(|symbolic| name_of(symbolic) == name).unwrap_or(&Node::Null);
@@ -247,9 +253,12 @@ fn container_environment(container: &Node) -> Vec<Variable> {
     variables
 }
 
-/// Turns the `ValueFrom` of a secret into a dynamic reference. After the ARN of a secret may come its key, stage and version.
+/// Turns the `ValueFrom` of a container's secret into a dynamic reference.
+///
+/// `ValueFrom` is either the ARN of a Secrets Manager secret, or the name or ARN of an SSM parameter. The ARN of a
+/// secret may be followed by a JSON key, a version stage and a version id, as in `…:secret:db-a1b2c3:password::`.
 fn secret_reference(value_from: &str) -> Text {
-    // The ARN of a secret has seven parts. The eighth has all that follows it.
+    // The ARN of a secret has seven parts. The eighth part has the key, the stage and the version.
     let parts: Vec<&str> = value_from.splitn(8, ':').collect();
     let reference_body = match parts.as_slice() {
         ["arn", _, "secretsmanager", _, _, _, _, key_stage_and_version] => {

@@ -26,34 +26,35 @@ pub struct Values<'v> {
     /// The properties with which the resource runs: `evaluated`, with the deployed value in the place of each unknown
     /// one. A value that is still not known is [`Node::NoValue`].
     pub properties: Node,
-    /// The properties as far as the template and the recorded resources tell them.
+    /// The properties from the current template, with the recorded ids and attributes of the stack's resources. Imports
+    /// from other stacks are still unknown here.
     evaluated: Node,
     /// The properties with a marker in place of each reference to a resource. They serve to find the assets of code,
     /// layers and images.
     pub(super) symbolic: Node,
     /// The evaluator that has made `symbolic`.
     pub(super) app: App<'v>,
-    known: &'v DeploymentFacts,
+    facts: &'v DeploymentFacts,
 }
 
 impl<'v> Values<'v> {
-    pub fn new(resource: &'v DeclaredResource, known: &'v DeploymentFacts) -> Self {
+    pub fn new(resource: &'v DeclaredResource, facts: &'v DeploymentFacts) -> Self {
         let position = resource.template_index;
 
         // First the template is evaluated with the ids and attributes that the record has.
-        let app_with_records = App::new(&resource.templates, known, References::Recorded);
+        let app_with_records = App::new(&resource.templates, facts, References::Recorded);
         let mut evaluated = app_with_records.evaluate(position, resource.properties());
         hide_bootstrap_storage(&mut evaluated, &app_with_records.assets(position));
 
         // What is still unknown is taken from the properties with which the resource itself was last deployed.
         let (path, logical_id) = resource.id.parts();
-        let state = known.records.get(&path).and_then(|record| record.view(&logical_id));
+        let state = facts.records.get(&path).and_then(|record| record.view(&logical_id));
         let deployed = state.map(ResourceState::parsed_properties);
         let properties = with_deployed_values(&evaluated, deployed.as_ref());
 
-        let app = App::new(&resource.templates, known, References::Symbolic);
+        let app = App::new(&resource.templates, facts, References::Symbolic);
         let symbolic = app.evaluate(position, resource.properties());
-        Self { resource, properties, evaluated, symbolic, app, known }
+        Self { resource, properties, evaluated, symbolic, app, facts }
     }
 
     /// Whether the condition of the resource is false, so that a deploy does not create it.
@@ -67,6 +68,7 @@ impl<'v> Values<'v> {
     /// Returns the variables whose deployed values may be out of date, because the template now takes them from another source, such
     /// as another export. `deployed` has the templates of the last deploy by their paths.
     pub fn edited_variables(&self, deployed: &BTreeMap<StackPath, Value>) -> Vec<String> {
+        // Build the app as it was deployed. Only the templates of the resource's own stack are exchanged.
         let own_template = self.resource.template();
         let mut deployed_templates = self.resource.templates.to_vec();
         for template in deployed_templates.iter_mut().filter(|template| template.stack == own_template.stack)
@@ -80,7 +82,8 @@ impl<'v> Values<'v> {
         let mut edited = Vec::new();
         for (name, value) in variables(&self.evaluated) {
             // Only a variable that the template leaves unknown gets its deployed value.
-            if value.unknown().is_some()
+            let uses_deployed_value = value.unknown().is_some();
+            if uses_deployed_value
                 && let Some(deployed_source) = deployed_sources.get(&name)
                 && current_sources.get(&name) != Some(deployed_source)
             {
@@ -95,10 +98,12 @@ impl<'v> Values<'v> {
         let position = self.resource.template_index;
         let properties =
             &templates[position].document["Resources"][self.resource.id.logical_id().as_str()]["Properties"];
-        let described = App::new(templates, self.known, References::Described).evaluate(position, properties);
+        let described = App::new(templates, self.facts, References::Described).evaluate(position, properties);
         let written = Node::literal(properties);
 
-        // The described source overwrites the written one. So an expression that cannot be evaluated is compared as it is written.
+        // Each variable first gets its expression as the template writes it. A description such as `(export Orders)`
+        // then replaces the expression. If the evaluation has failed, the written expression stays, and is compared
+        // instead.
         let mut sources = BTreeMap::new();
         for (name, source) in variables(&written).into_iter().chain(variables(&described)) {
             if !is_failed_evaluation(source) {
@@ -109,14 +114,15 @@ impl<'v> Values<'v> {
     }
 }
 
-/// Whether a value is unknown only for the general reason that a failed evaluation gives, which says nothing about its source.
+/// Whether a value is the unknown one that a failed evaluation returns. Other unknown values say where they come from,
+/// such as the name of an SSM parameter, and can be compared.
 fn is_failed_evaluation(value: &Node) -> bool {
     let failed_evaluation = unknown();
     value.unknown() == failed_evaluation.unknown()
 }
 
-/// Marks every string that names the storage of `cdk bootstrap` as unknown. A deploy redirects such references, so only
-/// the deployed value says where the asset is.
+/// Marks every string that names the storage of `cdk bootstrap` as unknown. For example, a variable has the bucket of
+/// an asset. A deploy redirects the asset to cdkd's own bucket, so only the deployed value says where the asset is.
 fn hide_bootstrap_storage(value: &mut Node, assets: &AssetRedirections) {
     match value {
         Node::Map(fields) => fields.values_mut().for_each(|field| hide_bootstrap_storage(field, assets)),
@@ -149,7 +155,8 @@ fn with_deployed_values(evaluated: &Node, deployed: Option<&Node>) -> Node {
     }
 }
 
-/// Does the same for the items of a list. They are matched with the deployed ones by their `Name`, or else by index.
+/// Applies `with_deployed_values` to the items of a list. An item with a `Name`, such as a container, is matched with
+/// the deployed item of that name. Any other item is matched by its index, if both lists have the same length.
 fn list_with_deployed_values(evaluated: &[Node], deployed: &[Node]) -> Vec<Node> {
     let mut merged = Vec::new();
     for (index, item) in evaluated.iter().enumerate() {
@@ -168,7 +175,8 @@ fn name_of(node: &Node) -> Option<&str> {
     field(node, "Name").as_plain()
 }
 
-/// Returns the variables of a function, or those of all containers of a task. Those of a container are named like `PORT of web`.
+/// Returns the environment variables of a function, or of all containers of a task. A container's variable is named
+/// like `PORT of web`.
 fn variables(properties: &Node) -> Vec<(String, &Node)> {
     let mut named_values = Vec::new();
     if let Node::Map(declared) = field(field(properties, "Environment"), "Variables") {
