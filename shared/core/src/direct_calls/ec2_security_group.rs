@@ -2,6 +2,9 @@
 //! and an update keeps the rules that other resources have added. Other modules also use this file to compare rules as
 //! EC2 does.
 //!
+//! A *rule* is an item of `SecurityGroupIngress` or `SecurityGroupEgress` in a template. A *permission* is the same
+//! rule in the form of the API, an item of `IpPermissions`. The *default rules* let all traffic out of a new group.
+//!
 //! Source: Amazon EC2 API Reference.
 
 use serde_json::{Value, json};
@@ -70,7 +73,8 @@ const NO_SUCH_RULE_CODES: &[&str] = &["InvalidPermission.NotFound", "InvalidPara
 /// What EC2 says if a group already has a rule that is to be added.
 const DUPLICATE_RULE_CODES: &[&str] = &["InvalidPermission.Duplicate"];
 
-/// The rules with which a new group lets everything out. Only one in a VPC with IPv6 has the second.
+/// Returns the default rules, with which a new group lets all traffic out. The group has the rule for `::/0` only if
+/// its VPC has IPv6.
 pub(crate) fn rules_of_new_group() -> [Value; 2] {
     [json!({ "IpProtocol": "-1", "CidrIp": "0.0.0.0/0" }), json!({ "IpProtocol": "-1", "CidrIpv6": "::/0" })]
 }
@@ -85,7 +89,8 @@ pub(crate) fn is_default_rule(rule: &Value) -> bool {
     rules_of_new_group().iter().any(|default| is_same_rule(default, rule))
 }
 
-/// Whether a rule is the placeholder with which CDK keeps a group from letting everything out.
+/// Whether a rule is the placeholder that CDK writes for `allowAllOutbound: false`. The placeholder matches no traffic,
+/// and only serves to replace the default rules.
 pub(crate) fn matches_no_traffic(rule: &Value) -> bool {
     rule["CidrIp"] == "255.255.255.255/32" && rule["IpProtocol"] == "icmp" && rule["FromPort"] == 252
 }
@@ -160,7 +165,8 @@ struct RuleChanges {
     direction: &'static Direction,
     /// The new rules, which are added in one request.
     new_permissions: Vec<Value>,
-    /// The other changes, which take one request for each rule.
+    /// The other changes, which take one request for each rule: revoking a rule, changing its description, and adding a
+    /// default rule that the group may have already.
     single_requests: Vec<RuleRequest>,
 }
 
@@ -197,17 +203,20 @@ fn has_only_supported_rules(group: &Value) -> bool {
     DIRECTIONS.iter().all(|direction| permissions(&items(group, direction.property)).is_ok())
 }
 
+/// Returns the requests that turn the recorded rules of one direction into the desired rules.
 fn compare_rules(change: &Change<'_>, direction: &'static Direction) -> OrStop<RuleChanges> {
     let mut before = items(change.before, direction.property);
     let desired = items(change.desired, direction.property);
     let mut single_requests = Vec::new();
 
-    // The first outbound rules of a template take the place of the default rules. The default rules do not return when a
-    // template drops its last outbound rule.
+    // A group without outbound rules in its template has the default rules in EC2. So when the template gets its first
+    // outbound rules, they are compared with the default rules. The reverse does not hold: the default rules do not
+    // return when a template drops its last outbound rule.
     let gets_first_rules = before.is_empty() && !desired.is_empty();
     if direction.property == EGRESS && gets_first_rules {
         before = rules_of_new_group().to_vec();
-        // Another resource may have revoked a default rule that the template wants. So it is added, and may be a duplicate.
+        // The template may want a default rule, such as all traffic to `0.0.0.0/0`. The group usually has that rule,
+        // but another resource may have revoked it. So the rule is added, and a duplicate is no error.
         for rule in desired.iter().filter(|rule| is_default_rule(rule)) {
             single_requests.push(RuleRequest {
                 action: direction.authorize,
@@ -230,8 +239,10 @@ fn compare_rules(change: &Change<'_>, direction: &'static Direction) -> OrStop<R
     }
 
     for rule in &desired {
-        // EC2 has this rule already, but the template describes or spells it differently now.
-        if contains_rule(&before, rule) && !before.contains(rule) {
+        // EC2 has this rule already, but the template has changed its `Description` or its spelling, such as `6` for
+        // `tcp`.
+        let differs_only_in_wording = contains_rule(&before, rule) && !before.contains(rule);
+        if differs_only_in_wording {
             single_requests.push(RuleRequest {
                 action: direction.set_description,
                 permission: permission(rule)?,
@@ -242,14 +253,15 @@ fn compare_rules(change: &Change<'_>, direction: &'static Direction) -> OrStop<R
     Ok(RuleChanges { direction, new_permissions, single_requests })
 }
 
-/// Whether a list has a rule, if both are [`normalized`]. Unlike [`is_same_rule`], it need not ignore the owner of a
-/// group, because `update` hands rules with an owner to Cloud Control.
+/// Whether a list has a rule that equals `rule` once both are [`normalized`]. Unlike [`is_same_rule`], this does not
+/// ignore `SourceSecurityGroupOwnerId`. No rule here has that property, because `update` hands such a group to Cloud
+/// Control.
 fn contains_rule(rules: &[Value], rule: &Value) -> bool {
     rules.iter().any(|other| normalized(other) == normalized(rule))
 }
 
-/// Adds the new rules of both directions. If EC2 refuses the outbound rules, the new inbound rules are revoked again,
-/// because the next try would fail on them as duplicates.
+/// Adds the new inbound rules, and then the new outbound rules. If EC2 refuses the outbound rules, the new inbound
+/// rules are revoked again. Otherwise the next try of the update would be refused for adding them twice.
 fn add_new_rules(calls: &mut Calls<'_>, id: &str, rule_changes: &[RuleChanges]) -> OrStop<()> {
     for (position, changes) in rule_changes.iter().enumerate() {
         let result = add_rules(calls, changes.direction.authorize, id, &changes.new_permissions);
@@ -297,7 +309,8 @@ fn add_rules(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions:
     calls.call_tolerating(Ec2.action(action), input, tolerated_codes)
 }
 
-/// Converts the rules of a template. EC2 refuses a request that has a rule twice, so only the first counts.
+/// Converts rules to permissions. EC2 refuses a request that has a rule twice, so a rule that repeats an earlier one is
+/// left out.
 fn permissions(rules: &[Value]) -> OrStop<Vec<Value>> {
     let mut converted = Vec::new();
     for (position, rule) in rules.iter().enumerate() {
@@ -312,7 +325,9 @@ fn permissions(rules: &[Value]) -> OrStop<Vec<Value>> {
 /// Converts a rule of a template to an item of `IpPermissions`. A rule with other properties is left to Cloud Control.
 pub(super) fn permission(rule: &Value) -> OrStop<Value> {
     let mut permission = pick(rule, &["FromPort", "IpProtocol", "ToPort"]);
-    // Each entry has the property of a rule, the list in the permission, and the parameter in that list's item.
+    // A peer is the source or destination of the traffic. Each entry has the property of a rule, the list in the
+    // permission, and the parameter in that list's item. For example, `"CidrIp": X` becomes `"IpRanges": [{"CidrIp":
+    // X}]`.
     let peers = [
         ("CidrIp", "IpRanges", "CidrIp"),
         ("CidrIpv6", "Ipv6Ranges", "CidrIpv6"),
@@ -334,12 +349,10 @@ pub(super) fn permission(rule: &Value) -> OrStop<Value> {
         }
     }
 
-    // If the rule has more properties than were converted, it names a group of another account, or a group by its name.
-    if rule.as_object().map_or(0, serde_json::Map::len) == converted_count {
-        Ok(Value::Object(permission))
-    } else {
-        Err(Stop::ByCloudControl)
-    }
+    // A property that was not converted would be lost. Examples are `SourceSecurityGroupOwnerId` for a group of another
+    // account, and `SourceSecurityGroupName`.
+    let property_count = rule.as_object().map_or(0, serde_json::Map::len);
+    if property_count == converted_count { Ok(Value::Object(permission)) } else { Err(Stop::ByCloudControl) }
 }
 
 #[cfg(test)]

@@ -5,8 +5,9 @@
 
 use super::Refusal;
 
-/// The code with which cdkd's own code reports a resource that is gone. Only this code becomes `NotFound`. A service's
-/// code for a missing resource becomes `InvalidRequest`, unless the code of the type converts it first.
+/// The code with which cdkd itself reports that a resource is gone. Only this code becomes `NotFound`. A service's own
+/// code, such as `ResourceNotFoundException`, becomes `InvalidRequest`. So the file of a type converts that code to
+/// this one where it means the resource itself, as `lambda_function::change_existing` does.
 pub(super) const NOT_FOUND: &str = "ResourceNotFound";
 /// The code for a resource that has accepted a change, but has failed to apply it.
 pub(crate) const NOT_STABILIZED: &str = "NotStabilized";
@@ -17,8 +18,9 @@ pub(super) const ALREADY_EXISTS: &str = "AlreadyExists";
 /// The code for a policy that IAM will never accept.
 const MALFORMED: &str = "MalformedPolicyDocument";
 
-/// The codes with which services say that they do not know a resource (Amazon EC2 Developer Guide, "Eventual consistency in the
-/// Amazon EC2 API"; terraform-provider-aws issues 2133 and 12907 for KMS and S3).
+/// The codes with which services say that they do not know a resource. Right after a create, such a refusal only means
+/// that the request came too early, so `Calls::call_or_refusal` sends it again (Amazon EC2 Developer Guide, "Eventual
+/// consistency in the Amazon EC2 API"; terraform-provider-aws issues 2133 and 12907 for KMS and S3).
 pub(super) const UNKNOWN_RESOURCE_CODES: &[&str] = &[
     "InvalidGroup.NotFound",
     "InvalidVpcID.NotFound",
@@ -31,8 +33,9 @@ pub(super) const UNKNOWN_RESOURCE_CODES: &[&str] = &[
 /// Returns the error code of Cloud Control that means the same as the code of a service.
 pub fn handler_code(refusal: &Refusal) -> &'static str {
     match refusal.code.as_str() {
-        // Retries cannot fix an error in a policy, so it keeps its own code. The exception is an error about a
-        // principal, which may be too new for IAM. That one becomes `InvalidRequest` in the last arm, and is retried.
+        // Retries cannot fix a malformed policy, so the error keeps its own code. But IAM has the same code for a
+        // principal that it does not know yet, such as a role that was just created. Such an error becomes
+        // `InvalidRequest` in the last arm, and is retried.
         MALFORMED if !refusal.message.to_lowercase().contains("principal") => MALFORMED,
         ALREADY_EXISTS => ALREADY_EXISTS,
         "AccessDenied" | "AccessDeniedException" | "AuthorizationError" | "UnauthorizedOperation" => {

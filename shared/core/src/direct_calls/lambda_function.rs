@@ -58,17 +58,19 @@ const UPDATE_TIMEOUT: Timeout = Timeout {
      console",
 };
 
-/// The note in a checkpoint if Lambda has accepted this update, so that the wait is for its end.
-const SENT: &str = "sent";
-/// The note in a checkpoint if another update has blocked this one, so that the wait is for the end of the other.
-const BUSY: &str = "busy";
+/// The note in a checkpoint (see `checkpoint.rs`) if Lambda has accepted the update. The polls wait until Lambda has
+/// applied it.
+const UPDATE_SENT: &str = "sent";
+/// The note in a checkpoint if Lambda has refused the update because another update is in progress. The polls wait
+/// until the other update has ended.
+const UPDATE_BLOCKED: &str = "busy";
 
 /// The properties with which CloudFormation's resource handler does more than replace the code. Cloud Control updates
 /// such a function.
 const CLOUD_CONTROL_PROPERTIES: [&str; 3] =
     ["CapacityProviderConfig", "CodeSigningConfigArn", "PublishToLatestPublished"];
 
-/// The settings that Lambda gets directly, each with the value that it has if the template lacks it.
+/// Returns the settings that a direct update can change, each with the value that it gets if the template lacks it.
 fn settings_with_defaults() -> [(&'static str, Value); 5] {
     [
         ("Description", json!("")),
@@ -129,16 +131,19 @@ fn is_ready(calls: &mut Calls<'_>, name: &str) -> OrStop<bool> {
             );
             Err(refused(NOT_STABILIZED, &reason))
         }
-        // A run that resumes after weeks may find the function idle.
+        // Lambda makes a function `Inactive` after it has been idle for long. A run that resumes after weeks may find
+        // the new function in that state.
         "Active" | "Inactive" => Ok(text(&configuration, "LastUpdateStatus") != "InProgress"),
         _ => Ok(false),
     }
 }
 
-/// Whether a resource is a function that may still fail while it is pending, because its role is new.
-/// Lambda needs the role for the network interfaces of a function in a VPC (terraform-provider-aws issue 29828). Such a
-/// function is deleted and created again, and would lose what other resources have added to it. So they must not use it
-/// before it is active.
+/// Whether a resource is a function in a VPC, which may have to be deleted and created again.
+///
+/// Lambda needs the function's role to create the network interfaces. If the role is new, the function may fail while
+/// it is pending (terraform-provider-aws issue 29828). The function is then deleted and created again, and loses what
+/// other resources have added to it, such as a permission. So other resources must not use the function before it is
+/// active.
 pub(crate) fn may_have_to_be_made_again(type_name: &str, properties: &Value) -> bool {
     type_name == NAME && properties.get("VpcConfig").is_some()
 }
@@ -189,7 +194,7 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<S
     Ok(Map::new())
 }
 
-/// Returns the settings that differ. One that is missing or `{}` in the template gets its default.
+/// Returns the settings that the update changes. A setting that the template lacks, or has as `{}`, gets its default.
 fn changed_settings(change: &Change<'_>) -> Map<String, Value> {
     let mut settings = Map::new();
     for (name, default) in settings_with_defaults() {
@@ -204,10 +209,13 @@ fn changed_settings(change: &Change<'_>) -> Map<String, Value> {
     settings
 }
 
-/// Sends an update, and waits until it is live.
+/// Sends an update, and waits until Lambda has applied it.
 ///
-/// Lambda refuses an update while another one is in progress. cdkd then waits for the other update, and sends its own
-/// again. After an interrupted invocation, the other update is this one's first try, whose response was not stored.
+/// Lambda refuses an update while another update is in progress. For example, an invocation has died after it sent this
+/// same update, and before the response was stored. So there are two waits:
+///
+/// - The first wait sends the update. It lasts until this update has ended, or else the update that blocks it.
+/// - The second wait sends the update again if it was blocked, and lasts until it has ended.
 fn send_and_wait(
     calls: &mut Calls<'_>,
     change: &Change<'_>,
@@ -220,31 +228,35 @@ fn send_and_wait(
     let first_note = calls.begin_and_wait(
         UPDATE_TIMEOUT,
         |calls| match change_existing(calls, action, input.clone()) {
-            Ok(_) => Ok(SENT.to_owned()),
-            Err(Stop::Refused(refusal)) if refusal.code == "ResourceConflictException" => Ok(BUSY.to_owned()),
+            Ok(_) => Ok(UPDATE_SENT.to_owned()),
+            Err(Stop::Refused(refusal)) if refusal.code == "ResourceConflictException" => {
+                Ok(UPDATE_BLOCKED.to_owned())
+            }
             Err(stop) => Err(stop),
         },
         |calls, note| has_update_ended(calls, change.identifier, note),
     )?;
 
-    // Only a blocked update needs this second wait. But each poll runs the code again, and finds its checkpoint by
-    // counting the waits. So the wait is never skipped, and ends at once if there is nothing to send.
+    // Only a blocked update needs the second wait, but an `if` must not skip it. Each poll finds its checkpoint by
+    // counting the waits, and `first_note` is empty once a poll has stopped at a later wait. So the second wait is
+    // always entered, and ends at once if there is nothing to send.
     calls.begin_and_wait(
         UPDATE_TIMEOUT,
         |calls| {
-            if first_note != BUSY {
+            if first_note != UPDATE_BLOCKED {
                 // The first wait has sent the update and seen it end.
                 return Ok(NO_NOTE);
             }
             change_existing(calls, action, input)?;
-            Ok(SENT.to_owned())
+            Ok(UPDATE_SENT.to_owned())
         },
         |calls, note| has_update_ended(calls, change.identifier, note),
     )?;
     Ok(())
 }
 
-/// Whether the update that `note` stands for has ended. The note is [`SENT`], [`BUSY`], or empty if there was nothing to send.
+/// Whether the update that `note` stands for has ended. The note is [`UPDATE_SENT`], [`UPDATE_BLOCKED`], or empty if
+/// there was nothing to send. Fails if Lambda could not apply an update that cdkd has sent.
 fn has_update_ended(calls: &mut Calls<'_>, name: &str, note: &str) -> OrStop<bool> {
     if note.is_empty() {
         return Ok(true);
@@ -252,7 +264,7 @@ fn has_update_ended(calls: &mut Calls<'_>, name: &str, note: &str) -> OrStop<boo
 
     let configuration = read_configuration(calls, name)?;
     let status = text(&configuration, "LastUpdateStatus");
-    if note == BUSY {
+    if note == UPDATE_BLOCKED {
         // It does not matter whether the other update has succeeded.
         return Ok(status != "InProgress");
     }
@@ -262,7 +274,8 @@ fn has_update_ended(calls: &mut Calls<'_>, name: &str, note: &str) -> OrStop<boo
     Ok(status == "Successful")
 }
 
-/// Calls an action that changes a function or an alias. If that is missing, the task fails with `NotFound`.
+/// Calls an action that changes a function or an alias. If the function or alias does not exist, the task fails with
+/// `NotFound`.
 pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input: Value) -> OrStop<Value> {
     calls.call_or_refusal(Lambda.idempotent(action), input)?.map_err(|refusal| match refusal.code.as_str() {
         "ResourceNotFoundException" => refused(NOT_FOUND, &refusal.message),
@@ -270,8 +283,8 @@ pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input
     })
 }
 
-/// Returns the configuration of a function or of a version, or null if the request is throttled. Null has no state, so
-/// the callers go on waiting.
+/// Returns the configuration of a function or of a version, or null if the request is throttled. A caller that waits
+/// for a certain state does not find it in null, and polls again.
 pub(super) fn read_configuration(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
     let input = json!({ "FunctionName": name });
@@ -297,7 +310,8 @@ fn code_update_parameters(change: &Change<'_>) -> Option<Map<String, Value>> {
     code_parameters(change.desired)
 }
 
-/// Returns the code of a function as Lambda takes it.
+/// Returns the property `Code` in the form of the API, where inline code is a zip. Returns `None` if the code has to be
+/// left to Cloud Control.
 fn code_parameters(function: &Value) -> Option<Map<String, Value>> {
     let mut code = supported_code_property(function)?.clone();
     if let Some(inline) = code.get_mut("ZipFile") {

@@ -23,9 +23,9 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
-/// Finds the latest version before the create. The journal keeps the result, and the create gets it as `Task::latest`,
-/// so that it can tell whether its own result is new.
-pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: latest };
+/// Finds the latest version before the first try of a create. The journal keeps the result, and each try gets it as
+/// `Task::latest_version_before`. `publish` compares with it to tell whether Lambda has made a new version.
+pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: find_latest_version };
 
 /// The same limit as CloudFormation's handler has. With `SnapStart`, a version may be pending for a quarter of an hour.
 const CREATE_TIMEOUT: Timeout = Timeout {
@@ -37,7 +37,8 @@ const CREATE_TIMEOUT: Timeout = Timeout {
 const UNCHANGED_PREFIX_OF_CDKD: &str = "the function has not changed since its version ";
 const UNCHANGED_PREFIX_OF_CLOUD_CONTROL: &str = "A version for this Lambda function exists ( ";
 
-/// Returns the number of the version that the function equals, if the refusal of a new version names one.
+/// Returns the version number in the error for an unchanged function, such as 7 for "the function has not changed since
+/// its version 7". `refusal` is the message. Returns `None` for any other error.
 pub(crate) fn equal_version(refusal: &str) -> Option<u64> {
     [UNCHANGED_PREFIX_OF_CDKD, UNCHANGED_PREFIX_OF_CLOUD_CONTROL].into_iter().find_map(|prefix| {
         let (_, rest) = refusal.split_once(prefix)?;
@@ -45,7 +46,8 @@ pub(crate) fn equal_version(refusal: &str) -> Option<u64> {
     })
 }
 
-/// Whether the refusal of a new version says that the function equals another version than the one with this ARN.
+/// Whether the error for an unchanged function names another version than `arn` does. For example, the message names
+/// version 7, and `arn` ends with `:6`.
 pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
     match (equal_version(refusal), number_of(arn)) {
         (Some(number_in_refusal), Some(number_in_arn)) => number_in_refusal != number_in_arn,
@@ -54,19 +56,20 @@ pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
 }
 
 fn create(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
-    // Most versions are active at once, and need no further request. A poll skips the first closure, so there the flag
-    // stays false and the state is read.
-    let is_known_as_active = Cell::new(false);
+    // Most versions are active at once, as the response to `PublishVersion` shows. The first closure tells the second
+    // with this flag, which saves a read. It is a `Cell` because both closures borrow it. A poll skips the first
+    // closure, so the flag then stays false and the state is read.
+    let is_active_at_once = Cell::new(false);
     let arn = calls.begin_and_wait(
         CREATE_TIMEOUT,
         |calls| {
             let published = publish(calls, version)?;
-            is_known_as_active.set(text(&published, "State") != "Pending");
+            is_active_at_once.set(text(&published, "State") != "Pending");
             Ok(text(&published, "FunctionArn").to_owned())
         },
         |calls, arn| {
             calls.created_id = Some(arn.to_owned());
-            Ok(is_known_as_active.get() || is_active(calls, arn)?)
+            Ok(is_active_at_once.get() || is_active(calls, arn)?)
         },
     )?;
     Ok(json!({ "FunctionArn": arn, "Version": arn.rsplit(':').next() }))
@@ -76,11 +79,13 @@ fn create(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
 fn publish(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
     let published = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
 
-    // If the function has not changed, Lambda returns its last version, which somebody else may have published.
-    // A new version has a higher number. `None`, for a function without versions, is lower than every number.
+    // If the function has not changed, Lambda returns its latest version, which somebody else may have published. A
+    // version from this try or an earlier try of the create has a higher number than the latest version before. If the
+    // function had no version, the number before is `None`, which is lower than every number.
     let published_number = number_of(text(&published, "FunctionArn"));
     let latest_number_before = calls.task.latest_version_before.and_then(number_of);
-    if published_number <= latest_number_before {
+    let existed_before_create = published_number <= latest_number_before;
+    if existed_before_create {
         let message = format!("{UNCHANGED_PREFIX_OF_CDKD}{}", text(&published, "Version"));
         return Err(refused(ALREADY_EXISTS, &message));
     }
@@ -96,12 +101,13 @@ fn is_active(calls: &mut Calls<'_>, arn: &str) -> OrStop<bool> {
 }
 
 /// Returns the ARN of the latest version of a function. Lambda never uses a number twice.
-fn latest(calls: &mut Calls<'_>, version: &Value) -> OrStop<Option<String>> {
+fn find_latest_version(calls: &mut Calls<'_>, version: &Value) -> OrStop<Option<String>> {
     let mut input = json!({ "FunctionName": version["FunctionName"] });
     let mut arns = Vec::new();
     loop {
         let list_versions = Lambda.idempotent("ListVersionsByFunction");
-        // A missing function is left for the create to report, which is retried if the function is new.
+        // A missing function counts as one without versions. `PublishVersion` reports it later, and is retried if the
+        // function is new.
         let page =
             calls.try_call(list_versions, input.clone(), &["ResourceNotFoundException"])?.unwrap_or_default();
         arns.extend(items(&page, "Versions").iter().map(|version| text(version, "FunctionArn").to_owned()));
@@ -110,6 +116,7 @@ fn latest(calls: &mut Calls<'_>, version: &Value) -> OrStop<Option<String>> {
             marker => input["Marker"] = json!(marker),
         }
     }
+    // The list also has `$LATEST`, which has no number.
     Ok(arns.into_iter().filter(|arn| number_of(arn).is_some()).max_by_key(|arn| number_of(arn)))
 }
 

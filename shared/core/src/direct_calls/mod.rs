@@ -19,9 +19,12 @@
 //! `CreateLogGroup`. With one response, it gets past that call and stops at `PutRetentionPolicy`. With two, it runs to
 //! its end.
 //!
-//! A request declares whether it may be sent twice: `Iam.idempotent("GetRole")` is repeated if its response is lost, and
-//! `Iam.action("CreateRole")` is not. `errors` translates a failure into a code of Cloud Control, by which `protocol::call` decides
-//! on a retry. `deletes` has the deletes with a final snapshot. A *model* is the properties and attributes of a resource in one object.
+//! A request declares whether it may be sent twice: `Iam.idempotent("GetRole")` is repeated if its response is lost,
+//! and `Iam.action("CreateRole")` is not. The whole create is then tried again, as a *repeat*. A repeat recognizes the
+//! role of the earlier try by its *mark*: the tag `cdkd:token`, whose value is unique to this create.
+//!
+//! `errors` translates a failure into a code of Cloud Control, by which `protocol::call` decides on a retry. `deletes`
+//! has the deletes with a final snapshot. A *model* is the properties and attributes of a resource in one object.
 //!
 //! A type is registered in one or more of four tables:
 //!
@@ -141,7 +144,8 @@ pub enum Next {
     /// Like `Ask`, but pause first. It is the previous request again, because the service does not know the new
     /// resource yet.
     AskLater(ServiceRequest),
-    /// The service is not done. `identifier` names the resource if a create has made it, and there is a `model` if its attributes are
+    /// The service is still at work, for example on a function that is pending. Poll later, with the checkpoint of
+    /// `waiting`. `identifier` names the resource if a create has made it, and there is a `model` if its attributes are
     /// known already.
     Wait { identifier: Option<String>, model: Option<Value>, waiting: Waiting },
     /// The resource is as it shall be. `model` has at least the attributes that only AWS knows.
@@ -170,7 +174,7 @@ type OrStop<T> = Result<T, Stop>;
 /// before the first request, so `next(task, &[])` tells whether a task can be a direct call.
 pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     if responses.is_empty()
-        && let Some(next) = refuse_wrong_json_type(task)
+        && let Some(next) = next_for_wrong_json_type(task)
     {
         return next;
     }
@@ -205,9 +209,11 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     }
 }
 
-/// Hands a task to Cloud Control if it has a value of the wrong JSON type, which the code here would read as false or as absent.
-/// Cloud Control converts such a value as CloudFormation does. If it does not support the type, the task fails.
-fn refuse_wrong_json_type(task: &Task<'_>) -> Option<Next> {
+/// Returns what becomes of a task that has a value of the wrong JSON type, or `None` if all values fit the schema.
+///
+/// For example, the code here would read the text `"true"` as false. Cloud Control converts such a value as
+/// CloudFormation does, so it gets the task. If Cloud Control does not support the resource type, the task fails.
+fn next_for_wrong_json_type(task: &Task<'_>) -> Option<Next> {
     if task.operation == Operation::Delete {
         return None;
     }
@@ -277,8 +283,9 @@ fn identifier_in(type_name: &str, model: &Value) -> Option<String> {
 /// The error code of a create that cannot tell whether an existing resource is its own or somebody else's.
 pub(crate) const UNKNOWN_OWNER: &str = "UnknownOwner";
 
-/// Whether a create has found that its resource exists, and has then failed to read who created it. An earlier try may
-/// have, so the failure has to name the resource (requirement P2).
+/// Whether a create has found that its resource exists, and has then failed to read who created it. For example,
+/// `CreateRole` is refused with `EntityAlreadyExists`, and the `last` refusal denies `GetRole`. An earlier try may have
+/// created the role, so the failure has to name it (requirement P2).
 fn has_unknown_creator(responses: &[ServiceResult], last: &Refusal) -> bool {
     let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);
     !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
@@ -361,8 +368,9 @@ struct ServiceOnly {
 /// The types that Cloud Control does not support.
 const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
 
-/// How to find an existing resource that a create would overwrite or take over. It is needed if the create cannot
-/// recognize its own resource by the tag [`MARK`].
+/// How to find an existing resource that a create would overwrite or take over. For example, `PutRolePolicy` silently
+/// overwrites a policy of the same name. A type needs such a check if its create cannot recognize its own resource by
+/// the tag [`MARK`].
 struct ExistenceCheck {
     name: &'static str,
     /// Returns the identifier of what exists in the place of a resource with these properties.
@@ -388,8 +396,9 @@ pub(crate) fn has_existence_check(type_name: &str) -> bool {
     EXISTENCE_CHECKS.iter().any(|check| check.name == type_name)
 }
 
-/// Whether the service may answer a create with the latest resource that exists, which has no mark. For such a type,
-/// [`next_of_existence_check`] finds the latest one, so that the journal has it before the create is sent.
+/// Whether the service may answer a create with a resource that exists already. `PublishVersion` of Lambda returns the
+/// latest version if the function has not changed, and a version has no mark. So [`next_of_existence_check`] finds the
+/// latest version, and the journal stores it before the create is sent.
 pub(crate) fn may_return_latest(type_name: &str) -> bool {
     type_name == lambda_version::LATEST.name
 }
@@ -544,9 +553,11 @@ impl ServiceType {
         has_only(properties, self.properties)
     }
 
-    /// Whether the update removes a property that only Cloud Control knows. The caller has checked that all desired
-    /// properties are known, so an unknown one in `before` is being removed. But `before` also has the attributes,
-    /// which no update removes.
+    /// Whether an update removes a property that only Cloud Control knows, such as the `DataProtectionPolicy` of a
+    /// topic. The caller has checked that all desired properties are known, so an unknown property in `before` is being
+    /// removed. Attributes such as `Arn` are in `before` too, but do not count.
+    ///
+    /// The result is false for a type without a schema, and for a type that Cloud Control could not update either.
     fn removes_unknown_property(&self, before: &Value) -> bool {
         let Some(schema) = schema::lookup(self.name) else {
             return false;
@@ -560,8 +571,9 @@ impl ServiceType {
     }
 }
 
-/// How often a service is asked again, with pauses of a second, if it does not know a new resource. These tries stay in one
-/// invocation: a create that began anew might not find its resource either, and would make a second one.
+/// How often a request is sent again, with pauses of a second, while the service does not know a new resource. For
+/// example, EC2 may answer `InvalidGroup.NotFound` right after `CreateSecurityGroup`. These retries happen within the
+/// task. A repeat of the whole create might not find the group either, and would make a second one.
 const MAX_NOT_FOUND_RETRIES: u32 = 12;
 
 /// The calls of one task, with the responses so far.
@@ -593,8 +605,8 @@ impl<'c> Calls<'c> {
         model
     }
 
-    /// Whether a repeated create may have been refused because an earlier try has succeeded. A throttled create is
-    /// simply sent again.
+    /// Whether an earlier try may have made the resource, although this try of the create was refused. That is possible
+    /// in every repeat. Throttling does not count, because a throttled create is simply sent again.
     fn may_hide_earlier_try(&self, refusal: &Refusal) -> bool {
         self.task.is_repeat && handler_code(refusal) != "Throttling"
     }
@@ -635,10 +647,12 @@ impl<'c> Calls<'c> {
     /// Calls an action, and returns its output or its refusal. An action on a resource that this task has just created
     /// is repeated while the service does not know the resource yet.
     fn call_or_refusal(&mut self, action: Action, input: Value) -> OrStop<ServiceResult> {
-        let is_new = self.created_id.is_some() && self.task.operation == Operation::Create;
+        let is_on_new_resource = self.created_id.is_some() && self.task.operation == Operation::Create;
+        // Each retry has left a response of its own. So one call consumes all of its "not found" responses, and then
+        // returns the response that follows them.
         let mut retries = 0;
         for response in &mut self.responses {
-            let may_retry = is_new && retries < MAX_NOT_FOUND_RETRIES;
+            let may_retry = is_on_new_resource && retries < MAX_NOT_FOUND_RETRIES;
             if may_retry && says_resource_is_unknown(response) {
                 retries += 1;
             } else {
@@ -743,8 +757,8 @@ impl Change<'_> {
         if self.affects_any(supported) { Ok(()) } else { Err(Stop::ByCloudControl) }
     }
 
-    /// Leaves the change to Cloud Control if the template has dropped one of these properties. The property then needs
-    /// its default value, which AWS changes now and then.
+    /// Hands the update to Cloud Control if the template has dropped one of these properties, such as the
+    /// `VisibilityTimeout` of a queue. The property then needs its default value, which AWS changes now and then.
     fn must_not_remove(&self, properties: &[&str]) -> OrStop<()> {
         if properties.iter().any(|property| self.removes(property)) {
             Err(Stop::ByCloudControl)
@@ -753,13 +767,14 @@ impl Change<'_> {
         }
     }
 
-    /// Returns the items of a list that only the desired state has, and those that only the earlier one has.
+    /// Returns the added and the removed items of a list property, in this order. An item that has changed is in both:
+    /// its new form counts as added, and its old form as removed.
     fn added_and_removed_items(&self, property: &str) -> (Vec<Value>, Vec<Value>) {
         let before = items(self.before, property);
         let desired = items(self.desired, property);
-        let new = desired.iter().filter(|item| !before.contains(item)).cloned().collect();
-        let old = before.iter().filter(|item| !desired.contains(item)).cloned().collect();
-        (new, old)
+        let added = desired.iter().filter(|item| !before.contains(item)).cloned().collect();
+        let removed = before.iter().filter(|item| !desired.contains(item)).cloned().collect();
+        (added, removed)
     }
 
     /// Returns the keys of the items that have left a list. `key` is the field that identifies an item, such as `Id`. An
@@ -782,8 +797,11 @@ impl Change<'_> {
     }
 }
 
-/// Splits an identifier at `|`. Hands the call to Cloud Control if the number of parts is wrong, if a part is a secret,
-/// or if a part is empty, because the request would then name the parent.
+/// Splits an identifier such as `api|resource` into its `COUNT` parts. Hands the call to Cloud Control in these cases:
+///
+/// - The identifier has another number of parts.
+/// - A part is a secret, of which the identifier has only a mask or a dynamic reference.
+/// - A part is empty. A request without the id of a child would name its parent instead.
 fn parts<const COUNT: usize>(identifier: &str) -> OrStop<[&str; COUNT]> {
     let parts: Vec<&str> = identifier.split('|').collect();
     if parts.contains(&"") || identifier.contains(MASK) || identifier.contains("{{resolve:") {

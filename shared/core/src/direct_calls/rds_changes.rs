@@ -1,11 +1,12 @@
 //! Reads the status and the pending changes of an RDS database, so that the lifecycle can wait or warn before an
 //! update.
 //!
-//! Cloud Control reads a database without its pending changes, and sends only what differs from that model. So a
-//! rollback to the current value succeeds without any effect, and RDS later applies the pending value anyway.
+//! Cloud Control reads a database without its pending changes, and sends only the values that differ from what it has
+//! read. For example, a database has 100 GiB, and an update to 200 is pending. A rollback to 100 then succeeds without
+//! any effect, and RDS later grows the database to 200 anyway.
 //!
-//! Sources: `Translator.java` and `DBInstancePredicates.java` in aws-cloudformation-resource-providers-rds; Amazon RDS API Reference,
-//! `PendingModifiedValues` and `ClusterPendingModifiedValues`.
+//! Sources: `Translator.java` and `DBInstancePredicates.java` in aws-cloudformation-resource-providers-rds; Amazon RDS
+//! API Reference, `PendingModifiedValues` and `ClusterPendingModifiedValues`.
 
 use serde_json::{Value, json};
 
@@ -13,8 +14,9 @@ use super::ServiceRequest;
 use crate::resource_types::Service;
 use crate::schema::loosely_equal;
 
-/// The statuses of a change in progress, which end by themselves. Further ones begin with `configuring-`.
-const CHANGING: [&str; 6] = [
+/// The statuses in which RDS is applying a change, and which end by themselves. `is_changing` also counts each status
+/// that begins with `configuring-`.
+const CHANGING_STATUSES: [&str; 6] = [
     "converting-to-vpc",
     "modifying",
     "moving-to-vpc",
@@ -44,12 +46,14 @@ impl<'d> Database<'d> {
     /// Whether RDS is applying a change right now. A change that is only pending does not count.
     pub fn is_changing(&self) -> bool {
         let status = self.0["DBInstanceStatus"].as_str().or(self.0["Status"].as_str()).unwrap_or_default();
-        CHANGING.contains(&status) || status.starts_with("configuring-")
+        CHANGING_STATUSES.contains(&status) || status.starts_with("configuring-")
     }
 
-    /// Returns the pending changes that an update of the `changed` properties would not cancel, each as a property and its pending
-    /// value, such as `AllocatedStorage 200`. That is the result if the database has 100 GiB, 200 are pending, and
-    /// `desired` asks for 100.
+    /// Returns the pending changes that an update would not cancel. `changed` names the properties that the update
+    /// changes, and `desired` has their new values.
+    ///
+    /// Each text has a property and its pending value. For example, the result is `AllocatedStorage 200` if the
+    /// database has 100 GiB, 200 are pending, and `desired` asks for 100.
     pub fn pending_despite_update(&self, changed: &[String], desired: &Value) -> Vec<String> {
         let mut uncancelled = Vec::new();
 
@@ -61,13 +65,14 @@ impl<'d> Database<'d> {
                 name => name,
             };
             let pending = &self.0["PendingModifiedValues"][field];
-            let Some(text) = pending.as_str() else { continue };
+            let Some(pending_text) = pending.as_str() else { continue };
 
             let wanted = &desired[name];
-            // Cloud Control sends nothing for a value that equals the current one, so the pending value would stay.
+            // Cloud Control sends nothing for a property that the template lacks, or whose value equals the current
+            // one. The pending value then stays.
             let sends_nothing = wanted.is_null() || loosely_equal(wanted, &self.0[field]);
             if sends_nothing && !loosely_equal(wanted, pending) {
-                uncancelled.push(format!("{name} {text}"));
+                uncancelled.push(format!("{name} {pending_text}"));
             }
         }
         uncancelled

@@ -26,6 +26,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: None,
 };
 
+/// Finds an existing bucket of the same name. `CreateBucket` is sent without tags, so a repeated create could not tell
+/// its own bucket from an older one that has no tags.
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, bucket| {
@@ -36,6 +38,7 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
             Err(refusal) if !BUCKET_EXISTS_CODES.contains(&refusal.code.as_str()) => {
                 Err(error_for_refused_read(name, refusal))
             }
+            // S3 has returned the tags, or one of `BUCKET_EXISTS_CODES`.
             _ => Ok(Some(name.to_owned())),
         }
     },
@@ -44,10 +47,14 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
 /// The refusals of `GetBucketTagging` which show that the bucket exists: it has no tags, or it is in another region.
 const BUCKET_EXISTS_CODES: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
 
-/// Converts a refused read to an error. A denial that does not blame a policy of this account means that another
-/// account has the name. S3 names the denying policy only within an account or an organization (Amazon S3 User Guide,
-/// "Troubleshoot access denied (403 Forbidden) errors"), and a bucket of this account needs no bucket policy to allow
-/// the read.
+/// Converts the refusal of `GetBucketTagging` to an error. Bucket names are global, so `AccessDenied` can have two
+/// causes:
+///
+/// - A policy of this account denies the read. The message then says "not authorized" and names that policy, and the
+///   refusal is passed on.
+/// - Another account has a bucket of this name. S3 gives no details outside of an account or an organization (Amazon S3
+///   User Guide, "Troubleshoot access denied (403 Forbidden) errors"). Within an organization, the message says that
+///   "no resource-based policy" allows the read. A bucket of this account would need no such policy.
 fn error_for_refused_read(name: &str, refusal: Refusal) -> Stop {
     let blames_own_policy =
         refusal.message.contains("not authorized") && !refusal.message.contains("no resource-based policy");
@@ -107,7 +114,7 @@ fn is_supported_encryption_rule(rule: &Value) -> bool {
         && has_only(rule, &["BucketKeyEnabled", "ServerSideEncryptionByDefault"])
 }
 
-/// The API has another name for the default encryption than templates have.
+/// Converts an encryption rule of a template to the form of the API, which has another name for the default encryption.
 fn to_api_encryption_rule(rule: &Value) -> Value {
     let mut api_rule = json!({ "ApplyServerSideEncryptionByDefault": rule["ServerSideEncryptionByDefault"] });
     if let Some(enabled) = rule.get("BucketKeyEnabled") {
@@ -120,8 +127,8 @@ fn to_api_encryption_rule(rule: &Value) -> Value {
 fn create_unless_earlier_try_did(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
         Err(refusal) if refusal.code == "NoSuchBucket" => create_bucket(calls, name),
-        // `EXISTENCE_CHECK` has found the name free before the earlier try. So that try has created this bucket, and
-        // stopped before it set the tags.
+        // The bucket exists and has no tags. `EXISTENCE_CHECK` has found the name free before the first try. So an
+        // earlier try has created this bucket, and has stopped before it set the tags.
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.is_repeat => Ok(()),
         Err(refusal) if refusal.code == "NoSuchTagSet" => Err(made_by_others()),
         Err(refusal) => Err(error_for_refused_read(name, refusal)),

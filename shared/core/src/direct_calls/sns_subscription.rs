@@ -36,7 +36,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
 
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck { name: TYPE.name, find };
 
-/// SNS knows the subscriptions of a deleted topic for up to a minute.
+/// How long a create waits for the topic to list the subscription. SNS may return the subscription of a deleted topic
+/// for up to a minute (see `is_listed_by_topic`).
 const CREATE_TIMEOUT: Timeout = Timeout {
     minutes: 5,
     message: "the topic does not list the new subscription after 5 minutes; deploy again",
@@ -50,8 +51,8 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Value> {
     // Otherwise the response has no ARN until the receiver has confirmed the subscription.
     input.insert("ReturnSubscriptionArn".into(), json!(true));
 
-    // The first closure runs only once, and the second at each poll. `Subscribe` is in the second, because SNS may have
-    // returned the dead subscription of a deleted topic, and then it has to be sent again.
+    // `begin_and_wait` runs the first closure once, and the second at each poll. `Subscribe` is in the second closure,
+    // so it is sent again until it returns a subscription that the topic lists.
     calls.begin_and_wait(
         CREATE_TIMEOUT,
         |_| Ok(NO_NOTE),
@@ -73,11 +74,15 @@ fn subscribe(calls: &mut Calls<'_>, input: Value) -> OrStop<String> {
     }
 }
 
-/// Whether the topic lists a subscription. For a while, SNS returns that of a deleted topic with the same name, which delivers
-/// nothing (aws-cloudformation-resource-providers-sns, pull request 70).
+/// Whether the topic lists the subscription with this ARN.
+///
+/// For example, a topic is deleted and created again under the same name. For a while, `Subscribe` then returns the
+/// subscription of the deleted topic, which delivers nothing. The new topic does not list that subscription
+/// (aws-cloudformation-resource-providers-sns, pull request 70).
 fn is_listed_by_topic(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> OrStop<bool> {
     let is_this_subscription = |listed: &Value| {
-        // An unconfirmed subscription is listed without its ARN.
+        // An unconfirmed subscription, such as one by email, is listed without its ARN. So any unconfirmed subscription
+        // with the same protocol may be the new one.
         let may_be_unconfirmed_one = !is_confirmed(listed) && has_same_protocol(listed, subscription);
         listed["SubscriptionArn"] == arn || may_be_unconfirmed_one
     };
@@ -107,13 +112,15 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
         return Err(refused("InvalidRequest", &message));
     }
 
-    // An unconfirmed subscription is ignored, because it delivers nothing, and outlives the stack that has created it
-    // (requirement P20).
-    let is_same_subscription = |listed: &Value| is_confirmed(listed) && has_same_route(listed, subscription);
+    // An unconfirmed subscription is ignored. It delivers nothing, and it cannot be deleted, so it may be left over
+    // from a stack that was destroyed (requirement P20).
+    let is_same_subscription =
+        |listed: &Value| is_confirmed(listed) && has_same_topic_and_endpoint(listed, subscription);
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
     match first_listed_arn(calls, "ListSubscriptionsByTopic", topic, is_same_subscription) {
         Err(Stop::Refused(refusal)) if refusal.code == NOT_FOUND_CODE => Ok(None),
-        // A topic of another account may allow nothing but to subscribe. This lists the caller's own subscriptions.
+        // A topic of another account may allow nothing but `Subscribe`. `ListSubscriptions` needs no permission of the
+        // topic, and lists the subscriptions of the caller's account.
         Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => {
             first_listed_arn(calls, "ListSubscriptions", json!({}), is_same_subscription)
         }
@@ -121,13 +128,14 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
     }
 }
 
-/// A listed subscription that nobody has confirmed has a word in place of its ARN.
+/// Whether the receiver has confirmed a listed subscription. Until then, the list has a word such as
+/// `PendingConfirmation` in place of the ARN.
 fn is_confirmed(listed: &Value) -> bool {
     text(listed, "SubscriptionArn").starts_with("arn:")
 }
 
 /// Whether two subscriptions deliver from the same topic to the same endpoint, with the same protocol.
-fn has_same_route(one: &Value, other: &Value) -> bool {
+fn has_same_topic_and_endpoint(one: &Value, other: &Value) -> bool {
     has_same_protocol(one, other)
         && text(one, "TopicArn") == text(other, "TopicArn")
         && text(one, "Endpoint") == text(other, "Endpoint")
@@ -172,7 +180,8 @@ const ATTRIBUTES: &[&str] = &[
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     change.must_not_remove(ATTRIBUTES)?;
     if change.affects("FilterPolicyScope") {
-        // Whether the policy or its scope has to change first depends on both.
+        // Each request sets one attribute, and `FilterPolicy` has to fit `FilterPolicyScope`. Which of the two has to
+        // change first depends on their values.
         return Err(Stop::ByCloudControl);
     }
     for (name, value) in pick(change.desired, ATTRIBUTES).into_iter().filter(|(name, _)| change.affects(name))

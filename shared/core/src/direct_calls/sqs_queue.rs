@@ -1,6 +1,10 @@
 //! Creates, updates and deletes an `AWS::SQS::Queue` by direct calls to SQS. Cloud Control would wait half a minute
 //! after a create and after a delete.
 //!
+//! For up to a minute after a delete, SQS may still report the queue, and refuses to create another of its name. So if
+//! a stack is destroyed and deployed again at once, the create finds a queue that is not really there. `probe_name`
+//! tells such a queue from one that somebody else owns.
+//!
 //! Source: Amazon SQS API Reference.
 
 use serde_json::{Map, Value, json};
@@ -47,7 +51,8 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
     let mut input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true) });
     let desired_tags = tag_map(&items(queue, "Tags"));
 
-    // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
+    // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes. So the name is
+    // looked up first.
     if let Some(existing) = find_queue(calls, name)? {
         let url = &existing.url;
         // The create is done if an earlier try of it has made the queue.
@@ -57,6 +62,7 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
 
         // The queue is not from this create. It is somebody else's, or a deleted one that SQS still reports.
         match probe_name(calls, input.clone(), &existing)? {
+            // The create below is retried until SQS releases the name.
             Probe::NameOfDeletedQueue => {}
             Probe::MadeQueue => {
                 calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": desired_tags }))?;
@@ -67,7 +73,8 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
     }
 
     input["tags"] = desired_tags.into();
-    // While SQS holds the name of a deleted queue, this is a conflict, and the whole call is repeated (requirement P17).
+    // While SQS still holds the name of a deleted queue, it refuses this request. The whole create is then tried again
+    // (requirement P17).
     let created = calls.call(Sqs.action("CreateQueue"), input)?;
     Ok(arn_and_url(calls, name, &created["QueueUrl"]))
 }
@@ -100,8 +107,8 @@ enum Probe {
     NameInUse,
 }
 
-/// Finds out whether a queue is really there. A deleted queue may seem to exist for a minute, and only a create tells the
-/// difference. That create is sent without tags, so that it leaves an existing queue unchanged.
+/// Finds out whether a queue that SQS reports has been deleted. Only `CreateQueue` tells that, by its error
+/// `QueueDeletedRecently`. This *probe* is sent without tags, so that it leaves the queue of somebody else unchanged.
 fn probe_name(calls: &mut Calls<'_>, input_without_tags: Value, existing: &ExistingQueue) -> OrStop<Probe> {
     match calls.call_or_refusal(Sqs.action("CreateQueue"), input_without_tags)? {
         Err(refusal) if DELETED_RECENTLY_CODES.contains(&refusal.code.as_str()) => {
@@ -118,8 +125,11 @@ fn read_tags(calls: &mut Calls<'_>, url: &Value) -> OrStop<Option<Value>> {
     Ok(output.map(|mut output| output["Tags"].take()))
 }
 
-/// Whether the probe has created a queue, because SQS has released the name just before. The new queue has no tags,
-/// while a deleted queue of cdkd had some.
+/// Whether a successful probe has created a new queue. That happens if SQS releases the name between the lookup and the
+/// probe. But the probe also succeeds for an existing queue with the same attributes, so the tags decide.
+///
+/// `earlier_tags` are the tags from the lookup. If they had `cdkd:token`, and the queue has no tags now, it is a new
+/// one.
 fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value) -> OrStop<bool> {
     if earlier_tags[MARK].is_null() {
         // The queue was not cdkd's, so a lack of tags would not show that it is a new one.
