@@ -1,6 +1,12 @@
-//! Evaluates as much of a template as is known, for callers that must not fail, such as those that run before the macros.
+//! Evaluates as much of a template as is known, and reports no errors.
 //!
-//! An expression for which a deploy would report an error evaluates to an unknown value here.
+//! An expression for which a deploy would report an error evaluates to an unknown value here. Two kinds of callers need
+//! that:
+//!
+//! - `template/macros` and `assembly/templates/macros.rs` read a template before its macros have run. For example, an
+//!   output may refer to a resource that only the macro of SAM adds.
+//! - `local/app.rs` and `assembly/manifests/resource.rs` read a template outside of a deploy, where a parameter may
+//!   have no value.
 
 use serde_json::{Map, Value};
 
@@ -16,7 +22,8 @@ pub fn unknown() -> Node {
     Node::Unknown(Reason::Other("known after the deploy".to_owned()))
 }
 
-/// Binds the parameters that have a valid value and no SSM type. The others evaluate to unknown values.
+/// Binds each parameter that has a valid value, unless its type is `AWS::SSM::Parameter::Value<…>`.
+/// [`evaluate`] returns an unknown value for a `Ref` to a parameter that is left out.
 pub(crate) fn known_parameters(template: &Template, sources: &ParameterSources) -> BoundParameters {
     let mut bound = BoundParameters::default();
     for (name, parameter) in &template.parameters {
@@ -31,9 +38,13 @@ pub(crate) fn known_parameters(template: &Template, sources: &ParameterSources) 
     bound
 }
 
-/// Returns a document with its loops expanded, also if its macros have not run yet. `bind` gives the parameters their values.
+/// Returns a document in which each `Fn::ForEach` is expanded, even if the macros of the document have not run yet.
 ///
-/// Returns `None` if the document has no loop, or one that cannot be expanded with these values.
+/// A loop may run over a parameter. So `bind` gets a template with the declarations of the parameters, and returns
+/// their values.
+///
+/// Returns `None` if the document has no loop. Also returns `None` if a loop cannot be expanded, for example because it
+/// runs over a parameter without a value.
 pub(crate) fn without_loops(
     document: &Map<String, Value>,
     pseudo: &PseudoParameters,
@@ -43,18 +54,19 @@ pub(crate) fn without_loops(
         return None;
     }
 
-    // Only these sections are parsed, because the others may be incomplete without their macros.
+    // The collection of a loop needs only mappings and parameters. The other sections may not parse before the macros
+    // have run, for example if `Resources` has an entry `Fn::Transform`.
     let mut declarations = document.clone();
     declarations.retain(|section, _| ["Mappings", "Parameters"].contains(&section.as_str()));
-    let template =
-        Template::parse(Value::Object(declarations).to_string().as_bytes(), &pseudo.stack_name).ok()?;
+    let template = parse_sections(declarations, pseudo)?;
 
     let mut expanded = document.clone();
     template.expand_loops(&mut expanded, &bind(&template), pseudo).ok()?;
     Some(expanded.into())
 }
 
-/// Evaluates an expression of a document whose macros have not run yet. Returns `None` unless it is a known text without secrets.
+/// Evaluates an expression of a document whose macros have not run yet, such as the `Location` of an `AWS::Include`.
+/// Returns `None` unless the result is a known text without secrets.
 pub(crate) fn known_text(
     expression: &Value,
     document: &Map<String, Value>,
@@ -62,9 +74,9 @@ pub(crate) fn known_text(
     pseudo: &PseudoParameters,
 ) -> Option<String> {
     let template = Template {
-        mappings: parse_section(document, "Mappings", pseudo).mappings,
-        conditions: parse_section(document, "Conditions", pseudo).conditions,
-        ..parse_section(document, "Parameters", pseudo)
+        mappings: parse_section_or_empty(document, "Mappings", pseudo).mappings,
+        conditions: parse_section_or_empty(document, "Conditions", pseudo).conditions,
+        ..parse_section_or_empty(document, "Parameters", pseudo)
     };
 
     let conditions = known_conditions(&template, parameters, pseudo);
@@ -73,17 +85,29 @@ pub(crate) fn known_text(
     evaluate(expression, &scope).as_plain().map(str::to_owned)
 }
 
-/// Parses one section by itself, because another one may be incomplete without its macro. Returns an empty template if that fails.
-fn parse_section(document: &Map<String, Value>, section: &str, pseudo: &PseudoParameters) -> Template {
+/// Returns a template that has only the given section of the document, or an empty template if the section does not
+/// parse. So an `Fn::Transform` in `Mappings`, which the parser refuses, does not make `Parameters` unreadable.
+fn parse_section_or_empty(
+    document: &Map<String, Value>,
+    section: &str,
+    pseudo: &PseudoParameters,
+) -> Template {
     let mut only_section = Map::new();
     if let Some(entries) = document.get(section) {
         only_section.insert(section.to_owned(), entries.clone());
     }
-    Template::parse(Value::Object(only_section).to_string().as_bytes(), &pseudo.stack_name)
-        .unwrap_or_default()
+    parse_sections(only_section, pseudo).unwrap_or_default()
 }
 
-/// Evaluates an expression. A function call that fails becomes an unknown value, and the values beside it stay known.
+/// Parses some sections of a document as if they were a whole template.
+fn parse_sections(sections: Map<String, Value>, pseudo: &PseudoParameters) -> Option<Template> {
+    Template::parse(Value::Object(sections).to_string().as_bytes(), &pseudo.stack_name).ok()
+}
+
+/// Evaluates an expression, and replaces each function call that fails by an unknown value.
+///
+/// The items of a list and the fields of an object are evaluated one by one. So if one environment variable of a Lambda
+/// function cannot be evaluated, the other variables are still known.
 pub fn evaluate(expression: &Value, scope: &Scope<'_>) -> Node {
     match expression {
         Value::Array(items) => {

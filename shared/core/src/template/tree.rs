@@ -7,9 +7,9 @@
 //! If a parent refers to an output of a nested stack, that output is evaluated here. So its value is known as
 //! soon as the resources that it depends on exist, even if the nested stack is not completely deployed.
 //!
-//! A caller builds the tree with [`StackTree::whole`], checks it with [`StackTree::check`], and then asks for dependencies, properties and
-//! outputs. The tree keeps no evaluated values. Each call gets [`ValueSources`] with what is known of resources and other stacks at that
-//! time.
+//! A caller builds the tree with [`StackTree::whole`], checks it with [`StackTree::check`], and then asks for
+//! dependencies, properties and outputs. The tree keeps no evaluated values. Each call gets [`ValueSources`] with what
+//! is known of resources and other stacks at that time.
 //!
 //! Source: AWS CloudFormation User Guide, "Embed stacks within other stacks".
 
@@ -84,13 +84,15 @@ impl ValueSources<'static> {
     }
 }
 
-/// Gives an evaluation access to the old and new locations of assets that were redirected to another storage.
+/// Knows the old and the new locations of *redirected* assets. For example, a template names CDK's bootstrap bucket for
+/// the code of a function, but cdkd publishes the code to its own bucket and rewrites the reference.
 pub trait MovedAssets {
     /// Refuses a value that still refers to the old location of a redirected asset, where the asset may not
     /// exist. An unknown part of a value is checked when it is known (requirement A28).
     fn check_references(&self, value: &Node, location: &dyn Fn() -> TemplateLocation) -> Result<()>;
 
-    /// Returns a stored value with the new locations, or `None` if it has no old ones.
+    /// Replaces the old locations in a value, such as the recorded `Code` of a function, by the new locations. Returns
+    /// `None` if the value has no old location.
     fn repointed(&self, value: &Value) -> Option<Value>;
 }
 
@@ -113,7 +115,9 @@ pub struct RootStack<'t> {
 
 /// A stack and its nested stacks.
 ///
-/// To *open* a nested stack is to expand its loops, decide its conditions, and add it to the tree.
+/// To *open* a nested stack is to expand its loops, decide its conditions, and add it to the tree. A nested stack whose
+/// own `Condition` is false is never opened.
+///
 /// `StackTree::whole` opens all of them, by calling [`StackTree::open`] for each parent.
 pub struct StackTree<'t> {
     root: RootStack<'t>,
@@ -123,7 +127,8 @@ pub struct StackTree<'t> {
     /// `StackTree::whole` fills it, and only if there are nested stacks. A name that depends on a resource is
     /// listed as a pattern such as `${Api.ApiId}:Table` (see `late_names`).
     exports: IndexMap<ExportName, Export>,
-    /// How deeply imports within the tree are nested at the moment: the value of an export may itself import another export.
+    /// The number of imports within the tree that are being evaluated right now. The value of an export may import
+    /// another export, and `exports.rs` uses this number to detect two exports that import each other.
     import_depth: Cell<usize>,
 }
 
@@ -167,9 +172,9 @@ impl<'t> StackTree<'t> {
             paths_to_open.extend(tree.open(&path, imports, &stack_id)?);
         }
 
-        // The stacks of the tree may import from each other. That can be resolved only now that all of them are open.
+        // A nested stack may import what its sibling exports. The exports are known only now that all stacks are open.
         tree.exports = tree.find_exports();
-        // A *late name* is an export name that depends on a resource, and so is not known yet.
+        // This adds the exports whose names depend on a resource, such as `${Api.ApiId}:Table`.
         tree.link_late_names();
         Ok(tree)
     }
@@ -197,8 +202,8 @@ impl<'t> StackTree<'t> {
         self.root.assets
     }
 
-    /// Adds the stacks that are nested directly in the stack at `path` and whose condition is true. Returns
-    /// their paths.
+    /// Opens the children of the stack at `path`, which must be open itself. The children are the stacks that are
+    /// nested directly in it and whose condition is true. Returns their paths.
     ///
     /// The conditions inside of a nested stack are decided here, before any resource is known. So every run
     /// of the same template has the same dependency graph.
@@ -216,9 +221,9 @@ impl<'t> StackTree<'t> {
         let mut opened = Vec::new();
         let mut errors = Vec::new();
         for (logical_id, _) in stack.nested_resources() {
-            let path = path.child(logical_id);
-            match self.open_nested(stack, logical_id, &path, imports, stack_id) {
-                Ok(nested_stack) => opened.push((path, nested_stack)),
+            let child_path = path.child(logical_id);
+            match self.open_nested(stack, logical_id, &child_path, imports, stack_id) {
+                Ok(nested_stack) => opened.push((child_path, nested_stack)),
                 Err(error) => errors.push(error),
             }
         }
@@ -229,7 +234,8 @@ impl<'t> StackTree<'t> {
         Ok(paths)
     }
 
-    /// Expands the loops and decides the conditions of the nested stack at `path`, which is the resource `logical_id` of `parent`.
+    /// Expands the loops and decides the conditions of the nested stack at `path`. Its `AWS::CloudFormation::Stack` is
+    /// the resource `logical_id` of `parent`.
     fn open_nested(
         &self,
         parent: &OpenedStack<'t>,
@@ -244,7 +250,8 @@ impl<'t> StackTree<'t> {
         let key = path.record_key(self.root.key);
         let pseudo = PseudoParameters {
             // The key of a nested stack has a name such as `Parent~Child`. Templates build the names of resources
-            // from `AWS::StackName`, and those may not contain `~` (requirement T11).
+            // from `AWS::StackName`, and a bucket's name, for example, may not contain `~`. So the templates get
+            // `Parent-Child` (requirement T11).
             stack_name: key.stack.flattened(),
             stack_id: stack_id(path),
             ..self.root.pseudo.clone()
@@ -298,10 +305,12 @@ impl<'t> StackTree<'t> {
         self.bind_nested(path, &self.stack(path)?.template, sources)
     }
 
-    /// Returns the names of the SSM parameters that conditions depend on, and that an earlier stack of the run has yet to write.
+    /// Returns the names of the SSM parameters that do not exist yet, and on which a condition of the tree depends. For
+    /// example, an earlier stack of the run creates `/app/stage`, and a condition compares its value with `prod`.
     pub fn unwritten_ssm_parameters_in_conditions(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
-        if !self.root.lookups.lacks_parameters() {
+        let is_any_ssm_parameter_missing = self.root.lookups.lacks_parameters();
+        if !is_any_ssm_parameter_missing {
             return Ok(names);
         }
 
@@ -324,7 +333,7 @@ impl<'t> StackTree<'t> {
         template: &Template,
         sources: ValueSources<'_>,
     ) -> Result<BoundParameters> {
-        let parameters_property = self.stack_property(path, "Parameters", sources)?;
+        let parameters_property = self.property_of_stack_resource(path, "Parameters", sources)?;
         let Node::Map(passed) = parameters_property.unwrap_or(Node::Map(IndexMap::new())) else {
             let (parent, logical_id) = path.address().parts();
             let message = format!("the `Parameters` of nested stack `{logical_id}` must be an object");
@@ -332,14 +341,14 @@ impl<'t> StackTree<'t> {
             return Err(Error::new(Code::InvalidTemplate, message).location(&location));
         };
         let mut bound = bind(template, &ParameterSources { passed, ..ParameterSources::default() })?;
-        // A parameter of the type `AWS::SSM::Parameter::Value<…>` has only a name so far. `fill_from_ssm` looks up its value.
+        // A parameter of a type `AWS::SSM::Parameter::Value<…>` has only the name of its SSM parameter so far.
         bound.fill_from_ssm(template, self.root.lookups)?;
         Ok(bound)
     }
 
     /// Evaluates a property of the `AWS::CloudFormation::Stack` resource that stands for the nested stack at
     /// a path.
-    fn stack_property(
+    fn property_of_stack_resource(
         &self,
         path: &StackPath,
         name: &str,
@@ -432,7 +441,9 @@ impl<'t> StackTree<'t> {
             return Ok(self.root.tags.clone());
         }
         let mut tags = self.tags(&path.address().stack(), sources)?;
-        let Some(tags_property) = self.stack_property(path, "Tags", sources)? else { return Ok(tags) };
+        let Some(tags_property) = self.property_of_stack_resource(path, "Tags", sources)? else {
+            return Ok(tags);
+        };
         let Value::Array(own_tags) = tags_property.preview() else { return Ok(tags) };
         for tag in &own_tags {
             if let Some(name) = tag["Key"].as_str() {
@@ -442,8 +453,10 @@ impl<'t> StackTree<'t> {
         Ok(tags)
     }
 
-    /// Returns the dependencies of every resource by its address: those within its own stack, and those that come from an import of an
-    /// export of the same tree.
+    /// Returns for the address of each resource the addresses of the resources that it depends on.
+    ///
+    /// Imports within the tree count too. If the nested stack `Api` imports what its sibling `Data` exports, the
+    /// parent's resource `Api` depends on its resource `Data`.
     ///
     /// # Errors
     /// Returns [`Code::CircularDependency`] if there is a cycle.
@@ -467,7 +480,8 @@ impl<'t> StackTree<'t> {
         Ok(prerequisites_by_address)
     }
 
-    /// Lists what the stack at a path reads from stacks outside of the tree. Only the imports of `sources` are used.
+    /// Lists what the stack at a path reads from stacks outside of the tree, by `Fn::ImportValue` and
+    /// `Fn::GetStackOutput`. `sources.resources` is ignored, and all resources count as unknown.
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
@@ -476,12 +490,12 @@ impl<'t> StackTree<'t> {
         let bound = self.parameters(path, ValueSources::before(sources.imports))?;
         let mut reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
 
-        // An import that another stack of the tree satisfies is no read from outside.
+        // An export of another stack of the tree, such as a sibling, is evaluated here and not read from outside.
         reads.exports.retain(|name, _| self.export_of_other_stack(path, name).is_none());
         Ok(reads)
     }
 
-    /// Checks the templates of all opened stacks. Only the imports of `sources` are used, and all resources count as unknown.
+    /// Checks the templates of all opened stacks. `sources.resources` is ignored, and all resources count as unknown.
     ///
     /// # Errors
     /// Returns the errors of [`check()`] for all stacks at once.
@@ -501,7 +515,7 @@ impl<'t> StackTree<'t> {
     }
 
     /// Evaluates the attribute `Outputs.X` of the nested stack at a path.
-    fn nested_output(&self, path: &StackPath, attribute: &str, sources: ValueSources<'_>) -> Result<Node> {
+    fn output_attribute(&self, path: &StackPath, attribute: &str, sources: ValueSources<'_>) -> Result<Node> {
         let Some(stack) = self.stacks.get(path) else {
             // The tree lacks a nested stack whose condition is false, or whose parent has yet to be passed to `open`.
             // Its outputs count as unknown.
@@ -516,12 +530,14 @@ impl<'t> StackTree<'t> {
         }
     }
 
-    /// Evaluates one output of the stack at a path.
+    /// Evaluates the output `name` of the stack at a path. The value is unknown if the stack is not open. An output
+    /// that does not exist, or whose condition is false, is an error.
     pub fn output_value(&self, path: &StackPath, name: &str, sources: ValueSources<'_>) -> Result<Node> {
-        self.nested_output(path, &format!("{OUTPUTS_PREFIX}{name}"), sources)
+        self.output_attribute(path, &format!("{OUTPUTS_PREFIX}{name}"), sources)
     }
 
-    /// Evaluates the value of an output, which is always text.
+    /// Evaluates `value`, the expression of the output `name`. A number or a boolean becomes text, and a list is an
+    /// error.
     fn evaluate_output(
         &self,
         path: &StackPath,
@@ -575,8 +591,10 @@ fn missing_template(key: &RecordKey, logical_id: &LogicalId) -> Error {
     .location(&TemplateLocation::stack(key.stack.as_str()).at(logical_id))
 }
 
-/// Answers `Ref` and `Fn::GetAtt` for the stack at `path`. The `address` that its methods get is a logical id in that
-/// stack. The values of a nested stack come from the tree, and those of all other resources from `sources`.
+/// Answers `Ref` and `Fn::GetAtt` in the template of the stack at `path`.
+///
+/// The template of `Child` asks for `Queue`, and `sources` is asked for `Child~Queue`. If the resource is a nested
+/// stack, the tree answers instead: `Ref` is the id of that stack, and `Outputs.X` is evaluated from its template.
 struct StackResources<'r, 't> {
     tree: &'r StackTree<'t>,
     path: &'r StackPath,
@@ -606,7 +624,7 @@ impl Resources for StackResources<'_, '_> {
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         let address_in_tree = self.path.join(address);
         if self.is_nested_stack(address) {
-            self.tree.nested_output(&address_in_tree.nested_stack(), name, self.sources)
+            self.tree.output_attribute(&address_in_tree.nested_stack(), name, self.sources)
         } else {
             self.sources.resources.attribute(&address_in_tree, name)
         }
@@ -851,10 +869,10 @@ mod tests {
         let fixture = with_parameters(&json!({"Name": "n"}));
         let tree = fixture.tree().unwrap();
         for attribute in ["Outputs.Urk", "Url", "Outputs.Off"] {
-            let error = tree.nested_output(&"Child".into(), attribute, ALL).unwrap_err();
+            let error = tree.output_attribute(&"Child".into(), attribute, ALL).unwrap_err();
             assert_eq!(error.code(), Code::UnresolvedReference);
         }
-        let error = tree.nested_output(&"Child".into(), "Outputs.Urk", ALL).unwrap_err();
+        let error = tree.output_attribute(&"Child".into(), "Outputs.Urk", ALL).unwrap_err();
         assert_eq!(error.hint_text(), Some("did you mean `Outputs.Url`?"));
     }
 }

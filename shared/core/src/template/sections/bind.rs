@@ -1,8 +1,12 @@
 //! Gives each parameter of a template its value (requirements T6, T9, T15, S17).
 //!
-//! [`bind`] chooses each value and checks it against the declaration. [`BoundParameters::fill_from_ssm`] then adds the values that come from
-//! Parameter Store, and [`BoundParameters::stored`] returns what the record of the stack keeps. A value is a [`Node`], whose strings may
-//! have secret and unknown pieces.
+//! [`bind`] chooses each value and checks it against the declaration. [`BoundParameters::fill_from_ssm`] then adds the
+//! values that come from Parameter Store, and [`BoundParameters::stored`] returns what the record of the stack keeps.
+//! A value is a [`Node`], whose strings may have secret and unknown pieces.
+//!
+//! A *parameter* is declared by the template, and an *SSM parameter* is stored in Parameter Store. A parameter *of an
+//! SSM type*, `AWS::SSM::Parameter::Value<…>`, links the two. It is given the name of an SSM parameter, such as
+//! `/app/image`, and a `Ref` to it returns the value of that SSM parameter. The code calls such a parameter *fetched*.
 
 use std::collections::BTreeSet;
 
@@ -31,8 +35,8 @@ pub struct ParameterSources {
     pub run: IndexMap<String, Value>,
     /// What the manifest of the cloud assembly says.
     pub manifest: IndexMap<String, Value>,
-    /// What the last deploy recorded, with dynamic references in the place of secrets. A parameter that the template
-    /// does not declare is skipped here, while it is an error in the other fields.
+    /// What the last deploy recorded, with dynamic references in the place of secrets. The template may have lost a
+    /// parameter since then, so an undeclared name is ignored in this field. In the other fields, it is an error.
     pub previous: IndexMap<String, Value>,
 }
 
@@ -68,8 +72,10 @@ pub struct BoundParameters {
 }
 
 impl BoundParameters {
-    /// Gives the parameters of SSM types the values that were looked up. A parameter that only `Rules` use gets
-    /// none (requirement A13).
+    /// Gives the parameters of SSM types the values that were looked up.
+    ///
+    /// A parameter gets no value if nothing outside of `Rules` uses it. For example, CDK declares `BootstrapVersion`
+    /// only for a rule, so cdkd never reads its SSM parameter (requirement A13).
     ///
     /// # Errors
     /// Returns [`Code::InvalidParameter`] for a parameter that refers to a `SecureString`. CloudFormation
@@ -80,6 +86,7 @@ impl BoundParameters {
 
         for (parameter, ssm_name) in &self.fetched {
             let Some(declaration) = template.parameters.get(parameter) else { continue };
+            // A macro of the user gets the parameters, and may read one to which no expression refers.
             let is_used = template.uses_parameter(parameter) || macros::may_read(template, parameter);
             if !is_used {
                 continue;
@@ -118,7 +125,8 @@ impl BoundParameters {
     }
 }
 
-/// Returns the value of the SSM parameter `ssm_name` for the template's `parameter`. It is unknown until it has been looked up.
+/// Returns the value of the SSM parameter `ssm_name`, as a string or a list, as the template's `parameter` needs it.
+/// The value is unknown until `lookups` has it.
 fn look_up_value(
     parameter: &str,
     parameter_type: ParameterType,
@@ -127,9 +135,9 @@ fn look_up_value(
 ) -> Result<Node> {
     let lookup = Lookup::Parameter(ssm_name.to_owned());
 
-    // If there is no result yet, `get` notes the lookup, so that the caller can make it and call `fill_from_ssm` again.
+    // If there is no result yet, `get` notes the lookup. The caller then asks SSM, and calls `fill_from_ssm` again.
     let Some(result) = lookups.get(lookup.clone()) else {
-        // A missing SSM parameter does not exist yet, and an earlier stack of the run may create it.
+        // If SSM does not have the parameter, an earlier stack of the run may still create it.
         let reason = if lookups.is_missing(&lookup) {
             Reason::Unwritten { name: ssm_name.to_owned() }
         } else {
@@ -159,9 +167,10 @@ fn look_up_value(
     }
 }
 
-/// Returns a value as the record keeps it, or `None` if it is unknown. A dynamic reference to `ssm` stays a reference, and does not
-/// become the value that the SSM parameter has today.
+/// Returns a value as the record keeps it, or `None` if it is unknown.
 fn stored_form(value: &Node) -> Option<Value> {
+    // A dynamic reference such as `{{resolve:ssm:/app/size}}` is an unknown piece, for which `stored` would fail. The
+    // record keeps the text of the reference, so that the next deploy reads the SSM parameter again.
     let keep_reference = |token: &str| Some(Piece::Plain(token.to_owned()));
     value.clone().replace_ssm_references(&keep_reference).stored().ok()
 }
@@ -182,6 +191,7 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
         if parameter.no_echo {
             bound.no_echo.push(name.clone());
         }
+        // `pattern` cannot compile some Java syntax, such as the look-ahead in `(?!aws).*`.
         let has_unsupported_pattern = parameter.allowed_pattern.is_some() && parameter.pattern().is_none();
         if has_unsupported_pattern {
             bound.unmatched.push(name.clone());
@@ -210,7 +220,8 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
 
 fn how_to_give_value(stack: &str, parameter: &str) -> String {
     let (top_level_stack, _) = StackPath::split_stack_name(stack);
-    if top_level_stack != stack {
+    let is_nested_stack = top_level_stack != stack;
+    if is_nested_stack {
         return "pass it a value from the parent stack, or give it a default".to_owned();
     }
     format!(
@@ -218,7 +229,7 @@ fn how_to_give_value(stack: &str, parameter: &str) -> String {
     )
 }
 
-/// Returns an error for each name in `sources` that the template does not declare.
+/// Returns an error for each name in `sources` that the template does not declare, except for the names in `previous`.
 fn undeclared_parameters(
     template: &Template,
     sources: &ParameterSources,
@@ -309,8 +320,10 @@ fn parse_value(name: &str, parameter: &Parameter, written: &Value) -> Result<Nod
     }
 }
 
-/// Splits a string into its pieces. `NoEcho` declares the value to be a secret, so a dynamic reference to
-/// `ssm` is a secret there whatever type the SSM parameter has.
+/// Splits a string into plain text and dynamic references.
+///
+/// `NoEcho` declares the value to be a secret. So with `no_echo`, even `{{resolve:ssm:/db/password}}` is a secret
+/// piece, although its SSM parameter may be an ordinary `String`.
 fn split_into_pieces(text: &str, no_echo: bool) -> Text {
     if no_echo {
         dynamic_reference::pieces_with(text, |token| Some(Piece::Secret(token.secret())))
@@ -319,7 +332,8 @@ fn split_into_pieces(text: &str, no_echo: bool) -> Text {
     }
 }
 
-/// Converts a value that a parent passes to the type of the parameter.
+/// Converts a value that a parent stack passes, so that it has the type that the nested stack declares. For example,
+/// `"subnet-1, subnet-2"` becomes a list of two items for a `CommaDelimitedList`.
 fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Result<Node> {
     let wrong_type_error = || {
         let message = format!("parameter `{name}` must be a string or a list of strings");
@@ -348,6 +362,7 @@ fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Resul
             if !parameter.kind.is_list() {
                 Node::Text(text)
             } else if let Some(reason) = text.unknown() {
+                // The unknown piece may contain commas, so even the number of items is unknown.
                 Node::Unknown(reason.clone())
             } else {
                 Node::List(text.split(",").iter().map(|item| Node::Text(item.trimmed())).collect())
@@ -356,7 +371,8 @@ fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Resul
     })
 }
 
-/// Whether a run would refuse a value as a secret in plain text. `declaration` is that of the parameter in its template.
+/// Whether a run would refuse `value`, because the parameter is `NoEcho` and the value has plain text. `declaration` is
+/// the parameter's entry in the section `Parameters`. The client asks this before it starts a run.
 pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool {
     let is_no_echo =
         crate::json::scalar(&declaration["NoEcho"]).is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
@@ -376,12 +392,14 @@ pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool
 enum SecretRule {
     /// The value must consist of dynamic references alone.
     OnlyReferences,
-    /// One dynamic reference is enough. This holds for a value that a parent passes, because the plain text around the reference is
-    /// in the parent's template anyway.
+    /// One dynamic reference is enough, as in `postgres://admin:{{resolve:…}}@host`. This rule is for a value that a
+    /// parent stack passes, because the plain text around the reference is in the parent's template anyway.
     AnyReference,
 }
 
 impl SecretRule {
+    /// Whether a value follows the rule. An empty string does. So does an unknown piece, which may still turn out to be
+    /// a dynamic reference.
     fn allows(self, node: &Node) -> bool {
         match node {
             Node::Text(text) => {
@@ -399,7 +417,7 @@ impl SecretRule {
     }
 }
 
-/// Refuses a plain text value for a `NoEcho` parameter. The message calls the value `word_for_value`: "value" or "default".
+/// Refuses a plain text value for a `NoEcho` parameter. `word_for_value` is "value" or "default", for the message.
 fn refuse_plaintext(
     name: &str,
     parameter: &Parameter,

@@ -1,8 +1,12 @@
-//! Evaluates computed names and computed policies, such as `{"Ref": {"Fn::Sub": …}}` and
-//! `{"DeletionPolicy": {"Fn::If": …}}`.
+//! Replaces computed names and computed policies by strings.
 //!
-//! `Template::expand` does this after it has expanded the loops. Afterwards every `Ref` and `Fn::GetAtt` contains a
-//! literal name, from which the dependencies of resources can be read.
+//! - A *computed name* is a function call in the place of the name of a resource or parameter. For example,
+//!   `{"Ref": {"Fn::Sub": "Queue${Stage}"}}` becomes `{"Ref": "QueueProd"}`.
+//! - A *computed policy* is a function call as a `DeletionPolicy` or an `UpdateReplacePolicy`. For example,
+//!   `{"Fn::If": ["IsProd", "Retain", "Delete"]}` becomes `"Retain"`.
+//!
+//! `Template::expand` in `loops.rs` calls this module after it has expanded the loops. Afterwards every `Ref` and
+//! `Fn::GetAtt` contains a literal name, from which the dependencies of resources can be read.
 //!
 //! Source: AWS CloudFormation User Guide, "`Ref`", "`Fn::GetAtt`", "`DeletionPolicy`" (transform
 //! `AWS::LanguageExtensions`). Policies need no transform (cfn-lint pull request 2784).
@@ -43,6 +47,10 @@ struct ComputedPolicy {
     expression: Value,
 }
 
+pub(super) fn has_computed_names(document: &Map<String, Value>) -> bool {
+    any_map(document, &|map| computed_name(map).is_some())
+}
+
 pub(super) fn has_computed_policies(document: &Map<String, Value>) -> bool {
     let Some(Value::Object(resources)) = document.get("Resources") else { return false };
     resources.values().any(|resource| POLICY_ATTRIBUTES.into_iter().any(|name| resource[name].is_object()))
@@ -76,37 +84,39 @@ impl Template {
         bound: &BoundParameters,
         pseudo: &PseudoParameters,
     ) -> Result<()> {
-        // The parser ignores computed policies. Each is written back below as a string, unless it is `AWS::NoValue`.
+        // `compute_policies` writes each policy back as a string. A policy that evaluates to `AWS::NoValue` is not
+        // written back, so its resource ends up without that policy.
         let policies = take_computed_policies(document);
-        if policies.is_empty() && !any_map(document, &|map| computed_name(map).is_some()) {
+        if policies.is_empty() && !has_computed_names(document) {
             return Ok(());
         }
 
         let stack_location = TemplateLocation::stack(self.stack.as_str());
-        // The expressions are evaluated in `uncomputed`, whose names and policies are not computed yet. Its field
-        // `unexpanded` is cleared, because `conditions` refuses a template that has one.
-        let mut uncomputed = Self { unexpanded: None, ..self.parse_again(document)? };
+        // An evaluation needs a parsed template. `self` lacks what the loops have produced, so the document is parsed
+        // again. The parser sees the computed names and sets `unexpanded`, for which `conditions` would fail.
+        let mut parsed = Self { unexpanded: None, ..self.parse_again(document)? };
         let lookups = Lookups::default();
 
-        // Names in conditions are computed first, because the conditions must be decided before the rest can be computed.
+        // A policy or a name may use `Fn::If`, so the conditions must be decided first. But a condition may have a
+        // computed name itself. So the names in `Conditions` are computed first of all, without any condition.
         let no_conditions = IndexMap::new();
-        let scope = Scope::before_deploy(&uncomputed, bound, &no_conditions, pseudo, &lookups);
+        let scope = Scope::before_deploy(&parsed, bound, &no_conditions, pseudo, &lookups);
         let mut in_conditions = Computation { scope, has_extensions, errors: Vec::new() };
         if let Some(Value::Object(entries)) = document.get_mut("Conditions") {
             in_conditions.compute_names_in_map(entries, &stack_location.down("Conditions"));
         }
         Error::all(in_conditions.errors)?;
 
-        // Only the document has the computed names so far, so its conditions are copied into the template.
+        // The literal names were written to `document`, but `conditions` reads the parsed template.
         if let Some(Value::Object(entries)) = document.get("Conditions") {
             for (name, expression) in entries {
-                uncomputed.conditions.insert(name.clone(), expression.clone());
+                parsed.conditions.insert(name.clone(), expression.clone());
             }
         }
 
-        // Now the conditions can be decided. With them, the policies are computed, and then the names in properties and outputs.
-        let conditions = conditions(&uncomputed, bound, pseudo)?;
-        let scope = Scope::before_deploy(&uncomputed, bound, &conditions, pseudo, &lookups);
+        // Now the conditions can be decided, and everything else may use them.
+        let conditions = conditions(&parsed, bound, pseudo)?;
+        let scope = Scope::before_deploy(&parsed, bound, &conditions, pseudo, &lookups);
         let mut computation = Computation { scope, has_extensions, errors: Vec::new() };
         computation.compute_policies(policies, document, &stack_location.down("Resources"));
         if let Some(Value::Object(resources)) = document.get_mut("Resources") {
@@ -149,14 +159,15 @@ impl Computation<'_> {
     fn compute_names_in_properties(&mut self, resources: &mut Map<String, Value>, template: &Template) {
         for (logical_id, resource) in resources {
             let at = template.properties_location(&LogicalId::unchecked(logical_id));
-            // This starts inside of `Properties`, because a resource whose only property is called `Ref` has
-            // no computed name.
+            // `"Properties": {"Ref": {…}}` looks like a computed name, but is only a property that is called `Ref`. So
+            // the values of the properties are visited, and `Properties` itself is never taken for a call.
             if let Some(Value::Object(properties)) = resource.get_mut("Properties") {
                 self.compute_names_in_map(properties, &at);
             }
         }
     }
 
+    /// Replaces the computed names in the values of a map. The map itself is not taken for a call.
     fn compute_names_in_map(&mut self, entries: &mut Map<String, Value>, at: &TemplateLocation) {
         for (key, item) in entries.iter_mut() {
             self.compute_names(item, &at.down(key.as_str()));
@@ -204,11 +215,12 @@ impl Computation<'_> {
         }
     }
 
-    /// Evaluates an expression that must be a string. `key` is the name of the policy or function that needs the string. Returns `None` for
-    /// a policy that is `AWS::NoValue`, and after an error.
+    /// Evaluates an expression that must be a string. `key` says what needs the string, such as `DeletionPolicy` or
+    /// `Ref`. Returns `None` for a policy that is `AWS::NoValue`, and after it has added an error to `errors`.
     fn evaluate_string(&mut self, key: &str, expression: &Value, at: &TemplateLocation) -> Option<String> {
+        let is_policy = POLICY_ATTRIBUTES.contains(&key);
         match evaluate(expression, &self.scope, at) {
-            Ok(Node::NoValue) if POLICY_ATTRIBUTES.contains(&key) => {}
+            Ok(Node::NoValue) if is_policy => {}
             Ok(node) => match node.as_plain() {
                 Some(text) => return Some(text.to_owned()),
                 None => self.errors.push(

@@ -5,6 +5,9 @@
 //! may depend on a parameter. So [`Template::expand`] is called after parameters are bound, and before
 //! anything else in the template is evaluated.
 //!
+//! The *document* is the JSON of a template. `Template::parse` skips the loops in sections, and keeps the document.
+//! `expand` rewrites a copy of the document, first here and then in `computed.rs`, and parses the result.
+//!
 //! Source: AWS CloudFormation User Guide, "`Fn::ForEach`" (transform `AWS::LanguageExtensions`).
 
 use std::borrow::Cow;
@@ -13,7 +16,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::computed::{computed_name, has_computed_policies};
+use super::computed::{has_computed_names, has_computed_policies};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::template::evaluate::evaluate;
 use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Template};
@@ -25,8 +28,8 @@ pub(crate) const LOOP_PREFIX: &str = "Fn::ForEach::";
 const SECTIONS_WITH_LOOPS: [&str; 3] = ["Conditions", "Resources", "Outputs"];
 /// The transform that a template must declare to use loops and computed names.
 pub(crate) const LANGUAGE_EXTENSIONS: &str = "AWS::LanguageExtensions";
-/// The number of entries that all loops of a template together may produce. CloudFormation allows fewer in a
-/// template, and this many still fit into memory.
+/// The number of entries that all loops of a template together may produce. Nested loops multiply their entries, so
+/// without a limit a short template could fill the memory.
 const MAX_ENTRIES: usize = 20_000;
 
 /// Whether a document needs `Template::expand`, because it may contain one of these:
@@ -35,7 +38,7 @@ const MAX_ENTRIES: usize = 20_000;
 /// - A *computed name*, which is a function call in the place of a logical id, as in `{"Ref": {"Fn::Sub": …}}`.
 /// - A *computed policy*, which is a function call as `DeletionPolicy` or `UpdateReplacePolicy`.
 pub(super) fn needs_expansion(document: &Map<String, Value>) -> bool {
-    any_map(document, &|map| has_loop(map) || computed_name(map).is_some()) || has_computed_policies(document)
+    any_map(document, &has_loop) || has_computed_names(document) || has_computed_policies(document)
 }
 
 pub(crate) fn has_loop(map: &Map<String, Value>) -> bool {
@@ -86,12 +89,12 @@ impl Template {
         self.expand_loops(&mut document, bound, pseudo)?;
         self.compute_names_and_policies(&mut document, has_extensions, bound, pseudo)?;
         let expanded = self.parse_again(&document)?;
-        // `parse` sets `unexpanded` again if the only property of a resource is called `Ref`, because that
-        // looks like a computed name.
+        // Nothing is left to expand. But `parse` takes `"Properties": {"Ref": {…}}`, a property that is called `Ref`,
+        // for a computed name, and would leave `unexpanded` set.
         Ok(Cow::Owned(Self { unexpanded: None, ..expanded }))
     }
 
-    /// Expands the loops of a document that has the parameters and the mappings of this template.
+    /// Expands the loops in `document`. Their collections are evaluated with the parameters and mappings of `self`.
     pub(crate) fn expand_loops(
         &self,
         document: &mut Map<String, Value>,
@@ -103,13 +106,15 @@ impl Template {
             Expansion { template: self, bound, pseudo, remaining_entries: MAX_ENTRIES, errors: Vec::new() };
         for section in SECTIONS_WITH_LOOPS {
             if let Some(Value::Object(entries)) = document.get_mut(section) {
-                expansion.expand_map(entries, &mut Vec::new(), &stack_location.down(section));
+                // No loop encloses a section, so there are no variables yet.
+                let mut variables = LoopVariables::new();
+                expansion.expand_map(entries, &mut variables, &stack_location.down(section));
             }
         }
         Error::all(expansion.errors)
     }
 
-    /// Parses a changed document of this template.
+    /// Parses `document`, which is a rewritten copy of this template's document, as a template of the same stack.
     pub(super) fn parse_again(&self, document: &Map<String, Value>) -> Result<Self> {
         Template::parse(&serde_json::to_vec(document).unwrap_or_default(), &self.stack)
     }
@@ -127,7 +132,9 @@ struct Expansion<'e> {
 
 /// The three arguments of `Fn::ForEach`.
 struct Loop {
+    /// The name of the loop's variable, such as `N` for the key `Topic${N}`.
     identifier: String,
+    /// An expression for the list of values that the variable takes, such as a `Ref` to a list parameter.
     collection: Value,
     /// The entries that are repeated for each element of the collection.
     fragment: Map<String, Value>,
@@ -157,20 +164,23 @@ impl Expansion<'_> {
         }
     }
 
-    /// Does the same as `expand_value` for a map, whose keys may be loops or contain variables.
+    /// Replaces each loop in a map by the entries that it produces. In all other entries, replaces the variables in the
+    /// key, and expands the value.
     fn expand_map(
         &mut self,
         map: &mut Map<String, Value>,
         variables: &mut LoopVariables,
         at: &TemplateLocation,
     ) {
-        // Outside of all loops, the keys of a map without a loop stay the same, so the map need not be rebuilt.
-        if variables.is_empty() && !has_loop(map) {
+        let keys_may_change = !variables.is_empty() || has_loop(map);
+        if !keys_may_change {
             for (key, item) in map.iter_mut() {
                 self.expand_value(item, variables, &at.down(key.as_str()));
             }
             return;
         }
+
+        // The map is emptied and filled again, so that the entries of a loop take the position of the loop.
         for (key, mut item) in std::mem::take(map) {
             let here = at.down(key.as_str());
             if key.starts_with(LOOP_PREFIX) {
@@ -200,8 +210,9 @@ impl Expansion<'_> {
     }
 
     fn add_error(&mut self, message: String, at: &TemplateLocation, hint: &str) {
-        let fragment = at.path.last().cloned().unwrap_or_default();
-        let error = Error::new(Code::InvalidIntrinsic, message).hint(hint).detail("fragment", fragment);
+        // The detail `fragment` names the faulty part of the template. It has nothing to do with `Loop::fragment`.
+        let faulty_key = at.path.last().cloned().unwrap_or_default();
+        let error = Error::new(Code::InvalidIntrinsic, message).hint(hint).detail("fragment", faulty_key);
         self.errors.push(error.location(at));
     }
 
@@ -232,8 +243,10 @@ impl Expansion<'_> {
         self.expand_value(&mut collection, variables, &collection_location);
         let Some(elements) = self.evaluate_collection(key, &collection, &collection_location) else { return };
 
+        // An empty fragment counts as one entry, so that the limit also ends a loop that produces nothing.
+        let entries_per_element = fragment.len().max(1);
         for element in elements {
-            let Some(remaining) = self.remaining_entries.checked_sub(fragment.len().max(1)) else {
+            let Some(remaining) = self.remaining_entries.checked_sub(entries_per_element) else {
                 let message = format!("the loops of the template produce more than {MAX_ENTRIES} entries");
                 return self.add_error(message, at, "loop over fewer values");
             };
@@ -286,10 +299,10 @@ impl Expansion<'_> {
         collection: &Value,
         at: &TemplateLocation,
     ) -> Option<Vec<String>> {
-        // A collection cannot use conditions. Loops may produce conditions, so these are decided only afterwards.
-        let conditions = IndexMap::new();
+        // Loops may produce conditions, so no condition is decided yet, and a collection cannot use `Fn::If`.
+        let no_conditions = IndexMap::new();
         let lookups = Lookups::default();
-        let scope = Scope::before_deploy(self.template, self.bound, &conditions, self.pseudo, &lookups);
+        let scope = Scope::before_deploy(self.template, self.bound, &no_conditions, self.pseudo, &lookups);
         let node = match evaluate(collection, &scope, at) {
             Ok(node) => node,
             Err(error) => {
@@ -344,7 +357,7 @@ fn referenced_variable(map: &Map<String, Value>, variables: &LoopVariables) -> O
 }
 
 /// Replaces `${Identifier}` by the value of the loop variable, and `&{Identifier}` by the letters and digits
-/// of that value.
+/// of that value. For the value `10.0.0.0/16`, the key `Route&{Cidr}` becomes the valid logical id `Route1000016`.
 fn substitute_variables(text: &mut String, variables: &LoopVariables) {
     for (identifier, value) in variables {
         let alphanumeric: String = value.chars().filter(char::is_ascii_alphanumeric).collect();

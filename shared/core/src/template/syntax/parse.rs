@@ -67,7 +67,8 @@ impl Template {
 
         let mut reader = Reader { errors: Vec::new() };
 
-        // Loops can be expanded only when the parameters have values, so a document with loops is kept for `Template::expand`.
+        // Loops, computed names and computed policies can be evaluated only when the parameters have values. So a
+        // document that has any of them is kept for `Template::expand`.
         let unexpanded = loops::needs_expansion(&document).then(|| Box::new(document.clone()));
         let has_macros = document.contains_key("Transform");
         let mut template = Template { stack: stack.to_owned(), unexpanded, ..Template::default() };
@@ -98,8 +99,8 @@ impl Template {
                         resources.map(|(name, resource)| (LogicalId::unchecked(&name), resource)).collect();
                 }
                 "Outputs" => template.outputs = reader.read_entries(value, &at, Reader::read_output),
-                // The macro of SAM removes this section. It is accepted so that the imports and exports of a template can be read before
-                // the macro has run.
+                // `Globals` belongs to SAM, whose macro removes it. cdkd reads the imports and exports of a SAM
+                // template before the macro has run, so the section must not be an error.
                 "Globals" if has_macros => {}
                 "Hooks" => reader.add_unsupported("the section `Hooks`", &at),
                 other if other.starts_with("Fn::") => reader.add_unsupported(&format!("`{other}`"), &at),
@@ -114,14 +115,17 @@ impl Template {
 }
 
 /// Handles the features that work only in CloudFormation, such as a rolling update in `UpdatePolicy`. cdkd deploys a
-/// resource with such a feature through a CloudFormation stack of its own. What that stack needs is copied into the
-/// properties of the resource here (see `cloudformation_only`).
+/// resource with such a feature through a CloudFormation stack that has only this resource. The policies and macros
+/// that the stack needs are copied into the properties of the resource here (see `cloudformation_only.rs`).
 fn prepare_cloudformation_only_features(template: &mut Template) {
     // Each resource that needs a macro of AWS gets the name of that macro as its property `Transform`.
     copy_macros_into_properties(&mut template.resources, &template.transform);
+
+    // An adoption sets this mark in a template that it has read from CloudFormation.
     let was_deployed_by_cloudformation = template.metadata[BY_CLOUDFORMATION] == true;
     if was_deployed_by_cloudformation {
-        // `CreationPolicy` and `UpdatePolicy` stay out of the record, and the next deploy adds them as a change.
+        // So the adoption records the resources without `CreationPolicy` and `UpdatePolicy`. The template of the next
+        // deploy has no mark, and that deploy plans the policies as a change.
         remove_attributes(&mut template.resources);
     } else {
         // `flatten` turns a nested stack's name `Parent~Child` into its `AWS::StackName`, `Parent-Child`.
@@ -218,7 +222,8 @@ impl Reader {
         }
     }
 
-    /// Reads a section that consists of named entries.
+    /// Reads a section that consists of named entries, such as `Resources`, by calling `read_entry` for each. Loops
+    /// are skipped. An entry with an invalid name is reported and left out.
     fn read_entries<T>(
         &mut self,
         value: Value,
@@ -256,6 +261,7 @@ impl Reader {
         Parameter::read(declaration, self, at)
     }
 
+    /// Reads one entry of `Mappings`, which has two levels of keys, as in `{"us-east-1": {"Ami": "ami-123"}}`.
     fn read_mapping(
         &mut self,
         value: Value,
@@ -280,6 +286,8 @@ impl Reader {
         Some(mapping)
     }
 
+    /// Returns the names of the macros in the section `Transform`. The section is a name, an object with a `Name`, or a
+    /// list of both.
     fn read_transform(&mut self, value: Value, at: &TemplateLocation) -> Vec<String> {
         match value {
             Value::String(name) => vec![name],
@@ -304,7 +312,7 @@ impl Reader {
 
     fn read_resource(&mut self, value: Value, at: &TemplateLocation) -> Option<Resource> {
         let logical_id = at.path.last().cloned().unwrap_or_default();
-        // `TemplateLocation::at` leaves the path as it is, and makes all errors below name this resource.
+        // `.at(…)` adds the logical id to the location, so that each error below names this resource.
         let at = &at.clone().at(logical_id.as_str());
         let mut resource = Resource { properties: Map::new().into(), ..Resource::default() };
         for (key, value) in self.object(value, at)? {
@@ -340,6 +348,7 @@ impl Reader {
 
     fn read_properties(&mut self, value: Value, at: &TemplateLocation) -> Map<String, Value> {
         let properties = self.object(value, at).unwrap_or_default();
+        // A loop may produce properties. Any other function, as in `"Properties": {"Fn::If": …}`, is not supported.
         let function = properties.keys().find(|key| key.starts_with("Fn::") && !key.starts_with(LOOP_PREFIX));
         if let Some(name) = function {
             self.add_unsupported(&format!("`{name}` around all properties of a resource"), at);
@@ -364,7 +373,7 @@ impl Reader {
 
     fn read_policy(&mut self, value: &Value, at: &TemplateLocation) -> Option<DeletionPolicy> {
         if value.is_object() {
-            // A function computes the policy, which is read after `Template::expand`.
+            // The policy is a call such as `Fn::If`. `Template::expand` makes it a string, and parses again.
             return None;
         }
         let policy = value.as_str().and_then(DeletionPolicy::parse);
