@@ -21,6 +21,8 @@ pub fn end_command_on_second_ctrl_c(was_pressed: Arc<AtomicBool>) {
         while !was_pressed.load(Ordering::SeqCst) {
             std::thread::sleep(DUPLICATE_WINDOW);
         }
+        // A duplicate of the first Ctrl-C has to pass first. After that, `was_pressed` stays set, so this handler ends
+        // the command at the next Ctrl-C.
         std::thread::sleep(DUPLICATE_WINDOW);
         let _registered = flag::register_conditional_default(SIGINT, was_pressed);
     });
@@ -31,13 +33,15 @@ struct SignalFlags {
     signal: c_int,
     /// Whether the signal has its default effect. It is false while the signal is being caught.
     ends_command: Arc<AtomicBool>,
-    /// Whether the signal has come, and was not taken yet.
+    /// Whether the signal has arrived since `Interrupts::take` last asked.
     has_arrived: Arc<AtomicBool>,
 }
 
 impl SignalFlags {
-    /// Installs the handlers for good, because removing a handler would leave the signal ignored. While `ends_command` is set, the first
-    /// handler performs the signal's default action.
+    /// Installs two handlers. The first ends the command while `ends_command` is set. The second sets `has_arrived`.
+    ///
+    /// The handlers are never removed, because the signal would then be ignored. `Interrupts` only switches
+    /// `ends_command` off and on.
     fn register(signal: c_int) -> Self {
         let flags =
             Self { signal, ends_command: Arc::new(AtomicBool::new(true)), has_arrived: Arc::default() };
@@ -57,15 +61,16 @@ pub struct Interrupts(&'static SignalFlags);
 impl Interrupts {
     /// Catches Ctrl-C.
     pub fn catch() -> Self {
-        Self::from_flags(&INTERRUPT)
+        Self::start_catching(&INTERRUPT)
     }
 
     /// Catches SIGTERM, with which CI runners end a job.
     pub fn catch_termination() -> Self {
-        Self::from_flags(&TERMINATION)
+        Self::start_catching(&TERMINATION)
     }
 
-    fn from_flags(flags: &'static SignalFlags) -> Self {
+    /// Begins to catch a signal, and forgets any earlier arrival of it.
+    fn start_catching(flags: &'static SignalFlags) -> Self {
         flags.has_arrived.store(false, Ordering::SeqCst);
         flags.ends_command.store(false, Ordering::SeqCst);
         Self(flags)
@@ -83,10 +88,11 @@ impl Interrupts {
         }
     }
 
-    /// Lets the next signal end the command. Call this after the first one. A duplicate of the first signal that
-    /// arrives within `DUPLICATE_WINDOW` is discarded.
+    /// Lets the next signal end the command. Call this after the first signal has arrived. A duplicate of that signal
+    /// within `DUPLICATE_WINDOW` is discarded.
     pub fn let_next_end_command(&self) {
-        // This blocks the whole thread on purpose, so that the command cannot see its run end and continue as if nothing had been pressed.
+        // This blocks the whole thread on purpose. With an async sleep, the run could end in the meantime, and the
+        // command would continue as if Ctrl-C had not been pressed.
         std::thread::sleep(DUPLICATE_WINDOW);
         self.take();
         self.0.ends_command.store(true, Ordering::SeqCst);
@@ -106,7 +112,8 @@ impl Interrupts {
 impl Drop for Interrupts {
     fn drop(&mut self) {
         self.0.ends_command.store(true, Ordering::SeqCst);
-        // A short run may end before the signal was checked. Without this, an interrupted plan would be followed by its deploy.
+        // The user may press Ctrl-C during a plan that ends before `wait_for_signal` notices the signal. The command
+        // has to end then, because it would otherwise go on to deploy that plan.
         if self.take() {
             self.end_command();
         }

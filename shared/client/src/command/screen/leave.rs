@@ -33,27 +33,29 @@ pub async fn on_signal(
     interrupts: &Interrupts,
     terminal: &Terminal,
 ) -> Error {
-    // A CI runner cancels a job with either signal. The job's queued run must not deploy an hour later, when nobody is watching.
+    // A CI runner cancels a job with SIGINT or SIGTERM. If the job's run is waiting in line, it has to be stopped, or
+    // it would deploy an hour later, when nobody is watching. So only a CI job catches SIGTERM too.
     let is_ci_job = follower == Follower::Starter && !terminal.can_ask();
-    let terminations = is_ci_job.then(Interrupts::catch_termination);
-    let wait_for_sigterm = async || match &terminations {
-        Some(terminations) => terminations.wait_for_signal().await,
+    let sigterm_catcher = is_ci_job.then(Interrupts::catch_termination);
+    let wait_for_sigterm = async || match &sigterm_catcher {
+        Some(sigterm_catcher) => sigterm_catcher.wait_for_signal().await,
         None => std::future::pending().await,
     };
 
     loop {
-        let is_terminated = tokio::select! {
+        let is_sigterm = tokio::select! {
             () = interrupts.wait_for_signal() => false,
             () = wait_for_sigterm() => true,
         };
-        if !is_terminated {
+        if !is_sigterm {
+            // A second Ctrl-C, during the clean-up or the question below, ends the command at once.
             interrupts.let_next_end_command();
         }
         let was_dequeued = is_ci_job && stop_if_queued(client, execution, terminal).await;
 
         // After the clean-up, SIGTERM ends the process as it normally would.
-        if is_terminated && let Some(terminations) = &terminations {
-            terminations.end_command();
+        if is_sigterm && let Some(sigterm_catcher) = &sigterm_catcher {
+            sigterm_catcher.end_command();
         }
         if was_dequeued {
             return Error::with_code(
@@ -72,8 +74,8 @@ pub async fn on_signal(
 async fn stop_if_queued(client: &Client, execution: &str, terminal: &Terminal) -> bool {
     let folder = folder_of(execution);
     let try_to_stop = async {
-        // A run without a wait notice has not waited in line. One with a notice may have got its turn since, which
-        // `has_begun` tells.
+        // A run without a wait notice has never waited in line. A run with a notice may have got its turn since, and
+        // may be changing resources. So it is stopped only if it has locked no stack yet.
         if client.document(&format!("{folder}/{}", WaitNotice::NAME)).await?.is_none() {
             return Ok(false);
         }
@@ -95,7 +97,7 @@ async fn stop_if_queued(client: &Client, execution: &str, terminal: &Terminal) -
     })
 }
 
-/// Whether a run has locked any of its stacks.
+/// Whether a run has locked any of its stacks, which it records in the document `Begun` of that stack.
 pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -> Result<bool> {
     for StackOfLevel { stack, region, .. } in stacks {
         if client.document(&format!("{folder}/{stack}/{region}/{}", Begun::NAME)).await?.is_some() {
@@ -105,8 +107,10 @@ pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -
     Ok(false)
 }
 
-/// Asks what to do with the run. Returns `Ok` if the command keeps following it, which it also does after it has
-/// stopped or cancelled the run. Returns the error `StillRunning` if the person leaves the run alone, or if stdin is no
+/// Asks what to do with the run.
+///
+/// Returns `Ok` if the command keeps following the run: the person wants to wait, or has stopped or cancelled the run,
+/// whose end is still to come. Returns the error `StillRunning` if the person leaves the run alone, or if stdin is no
 /// terminal.
 async fn ask_what_to_do_with_run(
     client: &Client,

@@ -39,7 +39,8 @@ pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
     summary_of(&ended.view, RunFacts { was_stopped, retains_all: ended.retains_all }, terminal)
 }
 
-/// Describes each stack in a line, with its outputs below. The warnings come first, so that the result is last.
+/// Describes each stack in a line, with its outputs below. The notices and warnings come first, so that the outcomes
+/// are the last lines on the screen.
 pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
     summary_of(result, RunFacts::default(), terminal)
 }
@@ -47,7 +48,9 @@ pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
 /// The facts about a run that change the words for its outcomes.
 #[derive(Clone, Copy, Default)]
 struct RunFacts {
+    /// Whether somebody has stopped the execution. A failed stack is then called "stopped".
     was_stopped: bool,
+    /// Whether the run is a destroy that leaves all resources in AWS.
     retains_all: bool,
 }
 
@@ -63,9 +66,11 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
 
     let not_started_count =
         result.stacks.iter().filter(|stack| stack.summary.outcome == Outcome::NotStarted).count();
+    // After an early failure in a large app, most stacks have not started. They then share one line at the end.
+    let are_not_started_only_counted = not_started_count > MAX_LISTED_STACKS;
     for StackResult { summary, account, outputs, .. } in &result.stacks {
         let words = match summary.outcome {
-            Outcome::NotStarted if not_started_count > MAX_LISTED_STACKS => continue,
+            Outcome::NotStarted if are_not_started_only_counted => continue,
             Outcome::Failed if run.was_stopped => "stopped",
             outcome => outcome.in_words_of_run(run.retains_all),
         };
@@ -75,7 +80,7 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
         lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
         lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
     }
-    if not_started_count > MAX_LISTED_STACKS {
+    if are_not_started_only_counted {
         let words = terminal.paint_result(Color::Yellow, Outcome::NotStarted.in_words());
         lines.push(format!("{not_started_count} stacks: {words}\n"));
     }
@@ -181,7 +186,7 @@ pub fn short_run_id(run: &str) -> &str {
     if is_uuid { run.split('-').next().unwrap_or(run) } else { run }
 }
 
-/// Replaces the run ids in a text by their [short] form. Other UUIDs, such as those of KMS keys, stay whole.
+/// Replaces the run ids in a text by their first eight characters. Other UUIDs, such as those of KMS keys, stay whole.
 pub fn with_short_runs(text: &str) -> String {
     // A run id is recognized by the words in front of it. The text is edited from its end, so that the positions stay valid.
     const WORDS_BEFORE_RUN_ID: [&str; 6] = ["run `", "deploy `", "run is `", "--to ", " cancel ", " logs "];
@@ -201,7 +206,7 @@ pub fn with_short_runs(text: &str) -> String {
     text
 }
 
-/// Shortens the run id in a suggested rollback.
+/// Shortens the run id in the command that undoes a deploy. If that command is a destroy, it names no run.
 pub fn way_back_with_short_run_id(way_back: WayBack) -> WayBack {
     match way_back {
         WayBack::Rollback { stacks, before } => {
@@ -243,13 +248,14 @@ fn cells_of_run(row: &RunRow) -> Vec<String> {
     let deploy: StartDeploy = view(&row.input);
     let destroy: StartDestroy = view(&row.input);
 
-    let plans_destroy = destroy.dry_run && row.result != "destroyed";
+    // An older installation ignores `dryRun`, and destroys for real. Such a run is not listed as a plan.
+    let is_plan_of_destroy = destroy.dry_run && row.result != "destroyed";
     let operation = match row.machine.trim_start_matches("cdkd-") {
         "deploy" if deploy.options.dry_run => "plan",
         "deploy" if deploy.adopt == Some(Adoption::Stacks(true)) => "adopt",
         "deploy" if deploy.rollback_to.is_some() => "roll back",
-        "destroy" if plans_destroy && destroy.retain_all => "plan to stop managing",
-        "destroy" if plans_destroy => "plan to destroy",
+        "destroy" if is_plan_of_destroy && destroy.retain_all => "plan to stop managing",
+        "destroy" if is_plan_of_destroy => "plan to destroy",
         "destroy" if destroy.retain_all => "stop managing",
         other => other,
     };

@@ -33,9 +33,11 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The initial time between two log lines about hashing or uploading, when there is no live display.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Placeholder characters for colors, each with its SGR code. They become escape sequences only when a text is printed, so that any real
-/// escape sequence in the text can be made harmless. Unicode reserves them for internal use (The Unicode Standard, section 23.7,
-/// "Noncharacters").
+/// Placeholder characters for colors, each with its SGR code. The code 0 resets the color.
+///
+/// A text from an app or from AWS may contain escape sequences, and `render` makes all of them harmless. So `paint`
+/// cannot insert real escape sequences. It inserts these placeholders, and `render` turns them into colors. Unicode
+/// reserves the characters for internal use (The Unicode Standard, section 23.7, "Noncharacters").
 const COLOR_PLACEHOLDERS: [(char, u8); 6] = [
     ('\u{fdd0}', 0),
     ('\u{fdd1}', 1),
@@ -62,7 +64,7 @@ pub struct Terminal {
     prefix: String,
     progress_style: OutputStyle,
     result_style: OutputStyle,
-    /// Whether the next run may be only a preliminary one, such as the plan before a deploy.
+    /// Whether the next run may be followed by another, as a plan is followed by its deploy. See `for_tentative_run`.
     run_is_tentative: bool,
     /// Whether an error has pointed to `cdkdctl explain`. All copies of a terminal share this.
     has_pointed_to_explain: Arc<AtomicBool>,
@@ -122,7 +124,8 @@ impl OutputStyle {
         truncate_str(&self.render(line), self.width.unwrap_or(usize::MAX), "…").into_owned()
     }
 
-    /// Returns a text as it is printed. Control characters are escaped as in JSON, so JSON output stays valid and keeps its meaning.
+    /// Returns a text as it is printed: with colors for its placeholders, and without commands for a CI runner. Control
+    /// characters are escaped as in JSON, so JSON output stays valid and keeps its meaning.
     fn render(self, text: &str) -> String {
         let text = escape_runner_commands(text);
         if !text.contains(is_unprintable) {
@@ -141,7 +144,8 @@ impl OutputStyle {
         }
     }
 
-    /// Makes prose fit a terminal: runs get their short names, and lines break between words.
+    /// Makes prose fit a terminal: run ids are shortened, and lines break between words. Prose for a file or a pipe is
+    /// returned unchanged.
     fn fit(self, prose: &str) -> String {
         let Some(width) = self.width else { return prose.to_owned() };
 
@@ -149,10 +153,10 @@ impl OutputStyle {
         for line in show::with_short_runs(prose).lines() {
             let words = line.trim_start_matches(' ');
             let indent = " ".repeat(line.len() - words.len());
-            let hanging = format!("{indent}  ");
+            let continuation_indent = format!("{indent}  ");
             lines.push(textwrap::fill(
                 words,
-                between_words(width).initial_indent(&indent).subsequent_indent(&hanging),
+                between_words(width).initial_indent(&indent).subsequent_indent(&continuation_indent),
             ));
         }
         lines.join("\n")
@@ -220,8 +224,9 @@ impl Terminal {
         Self { live_display: None, prefix: format!("{account}  "), ..self.clone() }
     }
 
-    /// Returns a terminal for a plan that precedes a question, or for a run that may stop to ask one. The id of such a run is shown only if
-    /// it starts changing resources or fails, so that a command normally shows a single id.
+    /// Returns a terminal for a run that another run may follow, such as a plan before a question, or a deploy that may
+    /// stop to ask. A command should show a single run id. So `follow` prints the id of such a run only if it shows
+    /// progress, waits in line, or ends without leading to a question.
     pub fn for_tentative_run(&self) -> Self {
         Self { run_is_tentative: true, ..self.clone() }
     }
@@ -334,7 +339,9 @@ impl Terminal {
     /// Returns a callback that shows the progress of hashing, compressing and uploading an assembly. Its arguments are
     /// the name of the activity, the bytes that are done, and the total bytes.
     pub fn assembly_progress_callback(&self) -> impl Fn(&str, u64, u64) + Sync {
-        // When the progress was last shown, and the pause until the next time. In a log, the pause doubles up to a limit.
+        // This has the time at which the progress was last shown, and the pause until the next time. It is in a mutex
+        // because the callback has to be `Sync`. Without a live display, each report is a new line in a log, so the
+        // pause doubles up to a limit.
         let last_shown_and_pause = Mutex::new((
             Instant::now(),
             if self.has_live_display() { REDRAW_INTERVAL } else { LOG_INTERVAL },
@@ -439,6 +446,7 @@ impl Terminal {
         let code = Code::ALL.iter().find(|code| code.name() == error.code);
         let hint = error.hint.as_deref().or_else(|| code?.default_hint());
         lines.extend(hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        // If the rollback after the failure has failed too, its error is in the detail `rollback`.
         if let Some(rollback_error) = error.details.get("rollback") {
             if let Some(why) = rollback_error["message"].as_str() {
                 lines.push(format!("The rollback failed too: {why}"));
@@ -451,7 +459,8 @@ impl Terminal {
 
         let has_explain_page = code.is_some();
         let already_mentions_explain = lines.iter().any(|line| line.contains("cdkdctl explain"));
-        // The pointer to `explain` is printed once, and not after the user has declined a question.
+        // A command such as `watch` may print many errors, so only the first gets the pointer to `explain`.
+        // `NotConfirmed` never gets it.
         if has_explain_page && !error.is(Code::NotConfirmed) {
             let has_pointed_before = self.has_pointed_to_explain.swap(true, Ordering::Relaxed);
             if !has_pointed_before && !already_mentions_explain {
@@ -482,8 +491,8 @@ impl Terminal {
         Ok(response.trim().to_owned())
     }
 
-    /// Asks a yes-or-no question, and returns whether the answer is yes. Unlike `can_ask`, it only requires that the
-    /// standard input is a terminal.
+    /// Asks a yes-or-no question, and returns whether the answer is yes. It asks whenever the standard input is a
+    /// terminal, even if `can_ask` is false because the output is redirected.
     ///
     /// # Errors
     /// Fails with `NotConfirmed` if the standard input is no terminal.
@@ -517,7 +526,8 @@ fn print_to_standard_error(line: &str) {
     writeln!(io::stderr(), "{line}").unwrap_or_default();
 }
 
-/// Escapes what the runner of a pipeline would take for a command, such as `::error::` at the start of a line.
+/// Escapes what the runner of a pipeline would take for a command. GitHub Actions obeys a line that begins with `::`,
+/// such as `::error::`. Markers such as `##vso[` of Azure Pipelines work anywhere in a line.
 fn escape_runner_commands(text: &str) -> String {
     let escape_leading_colons = |line: &str| {
         let is_command = line.trim_start().starts_with("::");
@@ -532,13 +542,13 @@ fn escape_runner_commands(text: &str) -> String {
 
 /// Aligns the cells of a table. The last one of a row may have any length.
 pub fn table(rows: &[Vec<String>]) -> String {
-    let width =
+    let width_of_column =
         |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
     let line = |row: &Vec<String>| {
         let last = row.len().saturating_sub(1);
         let cells = row.iter().enumerate().map(|(column, cell)| {
             let cell = cell.replace('\n', "\\n");
-            let width = if column == last { 0 } else { width(column).unwrap_or(0) };
+            let width = if column == last { 0 } else { width_of_column(column).unwrap_or(0) };
             format!("{cell:width$}")
         });
         format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())

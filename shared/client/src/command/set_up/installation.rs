@@ -66,12 +66,13 @@ impl Install {
 
         let client = connect(config, terminal).await?;
         let lookup = client.installation().await;
-        // An interrupted `install` or `uninstall` may have left a stack that CloudFormation cannot update
-        // (`is_fragment`), because it was never complete or is partly deleted. This then counts as a first
-        // installation.
+        // An interrupted `install` or `uninstall` may have left a fragment: a stack that CloudFormation cannot update,
+        // such as one in `ROLLBACK_COMPLETE`. `install_with` deletes a fragment and creates the stack anew, so that
+        // counts as a first installation.
         let is_first_installation = match &lookup {
             Ok(Some(installation)) => installation.is_fragment(),
             Ok(None) => true,
+            // Only `--print` goes on after this error. It then shows the commands of an upgrade.
             Err(_) => false,
         };
         // With `--print`, the caller may lack the permission to describe the stack.
@@ -94,22 +95,22 @@ impl Install {
             return Ok(());
         }
 
-        // This is not the opposite of `is_first_installation`: both are true if only a fragment of the stack exists.
-        let is_upgrade = existing_installation.is_some();
+        let has_cdkd_stack = existing_installation.is_some();
         if !self.yes {
-            self.explain_permissions(&options, is_upgrade, terminal);
-            let verb = if is_upgrade { "Upgrade" } else { "Install" };
+            self.explain_permissions(&options, has_cdkd_stack, terminal);
+            let verb = if has_cdkd_stack { "Upgrade" } else { "Install" };
             let location = format!("account {}, region {}", client.account, client.region);
             if !terminal.confirm(&format!("{verb} cdkd {} in {location}?", package.version()))? {
                 return Ok(());
             }
         }
-        if is_upgrade && !self.now {
+        if has_cdkd_stack && !self.now {
             refuse_during_runs(&client).await?;
         }
 
-        // Only a first installation creates asset storage, and an upgrade keeps the user's earlier choice. This call
-        // only stores the request in S3, where it outlasts an interruption. `finish_installation` carries it out.
+        // Only a first installation creates asset storage, and an upgrade keeps the user's earlier choice. If the
+        // command is interrupted and repeated, the stack exists already, and it looks like an upgrade. So this call
+        // stores the request in S3 first, and `finish_installation` carries it out.
         if is_first_installation && !self.no_assets {
             client.ask_for_asset_storage().await?;
         }
@@ -157,8 +158,8 @@ impl Install {
     }
 
     /// Tells the user which broad IAM permissions the installation grants, before the confirmation prompt.
-    fn explain_permissions(&self, options: &InstallOptions, is_upgrade: bool, terminal: &Terminal) {
-        if !is_upgrade && !options.parameters.contains_key("ExecPolicies") {
+    fn explain_permissions(&self, options: &InstallOptions, has_cdkd_stack: bool, terminal: &Terminal) {
+        if !has_cdkd_stack && !options.parameters.contains_key("ExecPolicies") {
             terminal.note(
                 "cdkd creates resources with a role of its own, `cdkd-exec`, which gets \
                  AdministratorAccess. To give it narrower policies instead, install with \
@@ -186,9 +187,11 @@ fn show_success(client: &Client, package: &Package, bootstrap: &Value, terminal:
     terminal.print(&terminal.with_account_flags(&next_step));
 }
 
-/// Fills the parameter `AssetStorage` with the custom buckets and repositories that deployed stacks use. Versions of
-/// cdkd without this parameter published assets wherever an app wanted them, and the parameter lets cdkd keep
-/// publishing there. Nothing changes if somebody has set the parameter, or if the installation is incomplete.
+/// Fills the parameter `AssetStorage` with the custom buckets and repositories that deployed stacks use.
+///
+/// Older versions of cdkd published assets wherever an app wanted them, such as to the bucket `my-assets`. After the
+/// upgrade, cdkd can keep publishing there only if this parameter names the bucket. Nothing changes if somebody has set
+/// the parameter, or if the installation is incomplete.
 async fn keep_custom_asset_storage(
     client: &Client,
     existing_installation: &Installation,
@@ -274,8 +277,8 @@ fn install_commands(
     let InstallOptions { mut parameters, role, tags } = options;
     parameters.extend(client.parameters_of(package));
     if is_first_installation {
-        // This is `WriteBucketDefaults=off`. An upgrade must not get it, because CloudFormation would then delete those
-        // settings from the existing buckets.
+        // This adds `WriteBucketDefaults=off`, so that the template does not write the settings that S3 gives new
+        // buckets anyway, such as encryption. In an upgrade, CloudFormation would delete these settings.
         parameters.extend(Client::parameters_of_new(package, &parameters));
     }
 
@@ -341,16 +344,17 @@ impl Uninstall {
             refuse_during_runs(&client).await?;
         }
 
-        // Only `--everything` and the question need the state records. They are not read otherwise, because a stack
-        // `cdkd` whose creation failed names no state bucket. So `has_state_bucket` is meaningful only in those two
-        // cases.
-        let on_record = if self.everything || !self.yes { stacks_on_record(&client).await? } else { None };
+        // Only `--everything` and the question need the state records. Otherwise they are not read, so that `--yes` can
+        // remove a stack `cdkd` whose creation has failed, and which therefore names no state bucket.
+        let needs_state_records = self.everything || !self.yes;
+        let on_record = if needs_state_records { stacks_on_record(&client).await? } else { None };
+        // This is used only with `--everything`, for which the records were read.
         let has_state_bucket = on_record.is_some();
         let stacks = on_record.unwrap_or_default();
         if self.everything && !stacks.is_empty() {
-            // `cdkd-bootstrap` refuses to delete the state of deployed stacks, and says why. `destroy_storage` asks for
-            // that delete only with the last region, so this dry run gets the error before any region loses its
-            // storage.
+            // This dry run is meant to fail: `cdkd-bootstrap` refuses to delete the state of deployed stacks, and says
+            // why. `destroy_storage` would get that error only with the last region, after the other regions have lost
+            // their storage.
             let dry_run = json!({ "action": "destroy", "includeStateBucket": true, "dryRun": true });
             client.invoke("cdkd-bootstrap", &dry_run).await?;
         }
@@ -450,7 +454,8 @@ async fn storage_to_delete(client: &Client, has_state_bucket: bool) -> Result<Ve
             // `would` lists what the function would delete.
             to_delete.extend(show::items(&response["would"]).map(show::plain));
         }
-        // The marker of a region's asset storage is only an object in the state bucket, which is already listed.
+        // `would` also lists the marker that records a region's asset storage. That marker is only an object in the
+        // state bucket, which is already listed.
         to_delete.retain(|what| !what.starts_with("the marker"));
     }
 

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use super::release::release_repository;
 use super::workbench::{PAUSE, Workbench, expect, expect_error};
 
-/// For each experiment, this has its first `template`, and under `later` the resources that a later step adds or
-/// changes. For `literals`, these are the resources of a second stack.
+/// For each experiment, this has two fields. `template` is deployed first. `later` has the resources that a later step
+/// adds or changes, or for the experiment `literals` the resources of a second stack.
 const TEMPLATES: &str = include_str!("experiments.json");
 
 #[derive(Clone, Copy)]
@@ -91,7 +91,8 @@ impl Experiment {
     /// Deploys the first template, with CloudFormation if the experiment adopts it, and then runs the experiment's own steps.
     pub async fn run_steps(self, bench: &mut Workbench<'_>) -> Result<()> {
         let template = self.json_field("template");
-        if matches!(self, Self::Literals | Self::Handover) {
+        let begins_with_adoption = matches!(self, Self::Literals | Self::Handover);
+        if begins_with_adoption {
             bench.create_in_cloudformation(bench.name(), &template).await?;
         } else {
             bench.time("deploy", Box::pin(bench.deploy(&template))).await?;
@@ -109,9 +110,12 @@ impl Experiment {
     }
 }
 
-/// Adopts a stack whose export another CloudFormation stack imports. The adoption leaves a *proxy stack* in CloudFormation, which keeps the
-/// export as a literal value. No AWS documentation promises that this is allowed. `consumer_resources` is the section `Resources` of the
-/// consumer, with one wait condition handle.
+/// Adopts a stack whose export another CloudFormation stack imports.
+///
+/// The export is the ARN of a queue, written as `Fn::GetAtt`. The adoption leaves a *proxy stack* in CloudFormation,
+/// which has the same ARN as a literal string. No AWS documentation promises that this is allowed for an export in use.
+///
+/// A stack needs at least one resource, so `consumer_resources` gives the consumer a wait condition handle.
 async fn adopt_producer(bench: &mut Workbench<'_>, consumer_resources: &Value) -> Result<()> {
     // The consumer holds its import in an output, as a proxy stack does.
     let consumer = json!({
@@ -125,13 +129,14 @@ async fn adopt_producer(bench: &mut Workbench<'_>, consumer_resources: &Value) -
     expect_error(bench.run(Machine::Destroy, json!({})).await, Code::StackHasActiveImportsError)
 }
 
-/// Adopts, updates and releases a custom resource. Each call of its handler returns another value, which the parameter `Setting` gets. That
-/// reveals any extra call.
+/// Adopts, updates and releases a custom resource. Each call of its handler returns a new random value, which is stored
+/// in the SSM parameter `Setting`. So the parameter changes exactly if the handler was called.
 async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result<()> {
     let Workbench { client, key, .. } = bench;
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
     let value_after_adoption = bench.live_properties("Setting").await?["Value"].take();
 
+    // The handler ignores the property `Round`, which only causes an update.
     template["Resources"]["Custom"]["Properties"]["Round"] = json!("2");
     bench.time("change", Box::pin(bench.deploy(&template))).await?;
     let value_after_update = bench.live_properties("Setting").await?["Value"].take();
@@ -145,7 +150,8 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
     let plans = client.plan_release(key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
     bench.run(Machine::Destroy, json!({ "retainAll": true })).await?;
-    client.finish_release(key, &[]).await?;
+    let other_unfinished_stacks = &[];
+    client.finish_release(key, other_unfinished_stacks).await?;
 
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
     expect(
@@ -159,7 +165,7 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
 /// The template `hanging` changes the parameter and the table, and adds a wait condition that nobody signals.
 async fn cancel_hanging_deploy(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
     let client = bench.client;
-    let before = properties_that_deploy_changes(bench).await?;
+    let before = live_values_of_changed_properties(bench).await?;
 
     // Wait until the parameter has changed. The update of the table begins at the same time, and is still in progress then.
     let execution = bench.start_deploy(hanging).await?;
@@ -177,14 +183,14 @@ async fn cancel_hanging_deploy(bench: &Workbench<'_>, hanging: &Value) -> Result
         tokio::time::sleep(PAUSE).await;
     }
 
-    // If the request to cancel fails, the wait condition still ends the run after its time limit. So the end is awaited
-    // in any case, before that failure is returned.
+    // The run is awaited even if the request to cancel has failed, because the wait condition ends it after its time
+    // limit. Only then is that failure returned.
     let cancelled = client.cancel(&execution).await;
     let outcome = client.follow(&execution).await?.output();
     cancelled?;
     expect_error(outcome, Code::Cancelled)?;
 
-    let after = properties_that_deploy_changes(bench).await?;
+    let after = live_values_of_changed_properties(bench).await?;
     expect(
         after == before,
         &format!("the cancelled deploy was not fully rolled back: AWS has {after} instead of {before}"),
@@ -192,7 +198,7 @@ async fn cancel_hanging_deploy(bench: &Workbench<'_>, hanging: &Value) -> Result
 }
 
 /// Returns what AWS has for the properties that the cancelled deploy changes.
-async fn properties_that_deploy_changes(bench: &Workbench<'_>) -> Result<Value> {
+async fn live_values_of_changed_properties(bench: &Workbench<'_>) -> Result<Value> {
     let setting = bench.live_properties("Setting").await?;
     let table = bench.live_properties("Table").await?;
 
@@ -216,7 +222,8 @@ async fn delete_and_restore_record(bench: &Workbench<'_>, template: &Value) -> R
     let deleted = s3.delete_object().bucket(bucket).key(key).send().await;
     deleted.map_err(|error| Error::with_code(Code::AccessDenied, Failure::from_sdk(&error).message))?;
 
-    // The record is restored before the outcome is checked, because the clean-up needs it.
+    // The clean-up needs the state record. So the record is restored first, and the outcome of this deploy is checked
+    // afterwards.
     let deploy_without_record = bench.deploy(template).await;
     let request = json!({ "action": "restore", "stack": bench.name(), "region": bench.key.region });
     bench.client.invoke("cdkd-save-state", &request).await?;
@@ -235,8 +242,8 @@ async fn delete_and_restore_record(bench: &Workbench<'_>, template: &Value) -> R
     )
 }
 
-/// Checks that the rollback of a failed deploy restores the outbound rules of a security group. The template `failing` adds a rule, and
-/// then a queue with an invalid property.
+/// Checks that the rollback of a failed deploy restores the outbound rules of a security group. The template `failing`
+/// first adds a rule to the group. It then creates a queue with an invalid `DelaySeconds`, which fails the deploy.
 async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()> {
     let before = bench.live_properties("Closed").await?["SecurityGroupEgress"].take();
     expect(

@@ -1,7 +1,8 @@
 //! The experiment `release` of `verify`: returning a stack to CloudFormation must not change its resources.
 //!
-//! Lambda adds a policy to an ECR repository from which it pulls images. CloudFormation's import runs the update handler, which deletes a
-//! policy that the template lacks. So the experiment sets such a policy, releases the stack, and checks that the policy is still there.
+//! Lambda adds a policy to an ECR repository from which it pulls images, so the app's template lacks that policy. When
+//! CloudFormation imports the repository, it runs the update handler, which deletes such a policy. So the experiment
+//! sets the policy, releases the stack, and checks that the policy is still there.
 
 use cdkd_client::{Error, Machine, Result};
 use cdkd_core::Code;
@@ -15,6 +16,7 @@ use super::workbench::{Workbench, expect};
 pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     let client = bench.client;
     let key = bench.key.clone();
+    // The release deletes the state record, so this copy names the resources for all later reads.
     let record = client.record(&key).await?;
 
     set_lambda_pull_policy(bench).await?;
@@ -33,9 +35,11 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     bench.cloudformation_stacks.push(bench.name());
     let imported = models(bench, &record).await;
 
-    // Only a finished release can be cleaned up, so a failure to read `imported` and the comparisons come after it.
+    // The clean-up works only after a finished release. So the release is finished first, even if the read above has
+    // failed, and the models are compared afterwards.
     bench.run(Machine::Destroy, json!({ "retainAll": true })).await?;
-    client.finish_release(&key, &[]).await?;
+    let other_unfinished_stacks = &[];
+    client.finish_release(&key, other_unfinished_stacks).await?;
 
     let imported = imported?;
     let released = models(bench, &record).await?;
@@ -68,8 +72,8 @@ async fn set_lambda_pull_policy(bench: &Workbench<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Reads the live properties of the resources of a record. It leaves out the tags that say who manages them, which have a colon in their
-/// key, such as `aws:cloudformation:stack-name`.
+/// Reads the live properties of the resources of a record. Tags with a colon in their key are left out, such as
+/// `aws:cloudformation:stack-name`. They say who manages a resource, so a release is expected to change them.
 async fn models(bench: &Workbench<'_>, record: &Record) -> Result<Models> {
     let mut models = Models::new();
     for (logical_id, state) in record.resource_states() {
