@@ -49,8 +49,11 @@ impl Error {
         diagnosis_of(self)
     }
 
-    /// Adds the errors of the run's other failed stacks, which this error does not mention. `self` is the error of the
-    /// run, and `stacks` are the results of its stacks. `other_failures` returns the added lines.
+    /// Adds the errors of the run's other failed stacks. `self` is the error of the run, and `stacks` are the results
+    /// of its stacks.
+    ///
+    /// For example, `Api` and `Web` both fail, and the error of the run reports only `Api`. The lines about `Web` are
+    /// then added to the details, and `other_failures` returns them.
     #[must_use]
     pub fn with_errors_of(mut self, stacks: &[StackResult]) -> Self {
         let mut failed_stacks = Vec::new();
@@ -62,8 +65,8 @@ impl Error {
             }
         }
 
-        // There is nothing to add for a single failed stack, because the error of the run already reports it. The
-        // exception is a run that an alarm or a cancellation has ended, since its error reports that instead.
+        // If only one stack has failed, the error of the run already reports it. But if an alarm or a cancellation has
+        // ended the run, the error reports only that, and even a single failed stack has to be added.
         if failed_stacks.len() <= 1 && !is_alarm_or_cancellation(&self.0) {
             return self;
         }
@@ -116,8 +119,10 @@ impl Error {
         Self::from_failure(Failure::from_sdk(error), doing)
     }
 
-    /// Describes a failed call of AWS. `doing` completes the sentence "could not …". `Client::explain` does the same,
-    /// but reports a missing function, state machine or bucket of cdkd as `NotInstalled`.
+    /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
+    ///
+    /// For a call to a function, a state machine or a bucket of cdkd, use `Client::explain`, which reports a missing
+    /// one as `NotInstalled`.
     pub(crate) fn from_failure(failure: Failure, doing: &str) -> Self {
         let is_denied = failure.denied();
         let Failure { code, message, .. } = failure;
@@ -126,6 +131,7 @@ impl Error {
         }
         let error_code = match code.as_str() {
             _ if is_denied => Code::AccessDenied.name(),
+            // AWS has sent no error code, as after a timeout or a failed connection.
             "" | "Timeout" | "Connection" => Code::ServiceUnavailable.name(),
             other => other,
         };
@@ -147,13 +153,14 @@ fn is_alarm_or_cancellation(error: &Cause) -> bool {
     ["AlarmTriggered", "Cancelled"].contains(&error.code.as_str())
 }
 
-/// Whether a stack has not failed itself, but was rolled back because of an alarm or a cancellation. If that rollback has failed, the error
-/// has the cause in the detail `rollback`, and counts as a failure.
+/// Whether a stack has not failed itself, but was rolled back because of an alarm or a cancellation. If the rollback
+/// has failed, the stack's error has the detail `rollback`, and the stack does count as failed.
 fn was_only_rolled_back(error: &Cause) -> bool {
     is_alarm_or_cancellation(error) && !error.details.contains_key("rollback")
 }
 
-/// Returns the diagnosis in the details of an error, or else in those of its first nested error.
+/// Returns the diagnosis in the details of an error. An error that combines several has them in its detail `errors`.
+/// If it has no diagnosis of its own, that of the first is returned.
 fn diagnosis_of(cause: &Cause) -> impl Iterator<Item = &str> {
     let of_first_nested_error =
         cause.details.get("errors").and_then(|errors| errors[0]["details"].get(DIAGNOSIS));

@@ -38,7 +38,8 @@ impl Client {
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn expired_stacks(&self, now: i64) -> Result<Vec<ExpiredStack>> {
         let now = Timestamp::from_millis(now);
-        // The references of all stacks are collected, because any of them may import from an expired stack.
+        // The references of all stacks are collected, because any stack may import from an expired one. A record that
+        // cannot be parsed is kept as an error, since its stack might import too.
         let mut references = Vec::new();
         let mut expired = Vec::new();
         self.each_record(|_, key, body| {
@@ -55,6 +56,7 @@ impl Client {
             }
         })
         .await?;
+        // `obstacle` takes the same pairs in borrowed form.
         let all_references: Vec<Extract<'_>> =
             references.iter().map(|(key, found)| (key, found.as_ref())).collect();
 
@@ -76,8 +78,8 @@ impl Client {
         expiry: Timestamp,
         now: Timestamp,
     ) -> Result<String> {
-        // The schedule derives the name of a destroy from its stacks, their expiry and the current day. A stack that
-        // no other stack needs is destroyed alone.
+        // The name of a scheduled destroy follows from its stacks, their expiry and the full days since then. So the
+        // name of the latest attempt can be computed here. A stack that no other stack needs is destroyed alone.
         let (run, _) = destroy_of(&[key.clone()].into(), expiry, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {
@@ -95,8 +97,9 @@ impl Client {
         // No such destroy was found. Before it destroys a stack, cdkd sends a warning, and records that with a marker
         // object in the state bucket.
         let storage = self.state_storage().await?;
-        let markers = self.list_write_times(&storage, &warning_marker(key, &storage.prefix, expiry)).await?;
-        Ok(if markers.is_empty() {
+        let warning_markers =
+            self.list_write_times(&storage, &warning_marker(key, &storage.prefix, expiry)).await?;
+        Ok(if warning_markers.is_empty() {
             "it is not destroyed yet, because cdkd must first send the expiry warning. No action is \
              needed now; if this persists, check that cdkd may publish to the stack's SNS topics"
                 .to_owned()

@@ -12,7 +12,7 @@ use crate::{Client, Machine};
 
 /// The state of `cdkd-destroy` that makes a dry run.
 const DRY_RUN_OF_DESTROY: &str = "Plan destroy";
-/// `cdkd-plan` has this word if a deploy can stop for questions.
+/// `cdkd-plan` has this word if a deploy understands the input field `stopToAsk`.
 const STOPS_TO_ASK: &str = "stopToAsk";
 /// `cdkd-plan` has this word if large assets may be uploaded as separate archives, called parts.
 const READS_PARTS: &str = "cdkd.parts.json";
@@ -30,14 +30,16 @@ impl Client {
         Ok(definition["States"][DRY_RUN_OF_DESTROY].is_object())
     }
 
-    /// Whether the installation is known to obey approvals, moves and refusals of data loss. An earlier one would ignore these with
-    /// a warning. They came together with `cdkd-plan`.
+    /// Whether the installation is known to obey approvals, moves and refusals of data loss. An older installation
+    /// would ignore these fields of the input, with a warning. They were added in the same version as the state machine
+    /// `cdkd-plan`, so its existence is the sign.
     pub async fn obeys_guards(&self) -> bool {
         self.definition(PLAN).await.is_ok()
     }
 
-    /// Whether the installation is known to stop a deploy with `stopToAsk` for everything that a plan would ask about. An earlier one
-    /// would delete a resource instead of offering to move it.
+    /// Whether the installation is known to understand `stopToAsk`. With that field, a deploy fails before any change
+    /// if a person has to be asked, for example whether to move a renamed resource. An older installation would delete
+    /// that resource without asking.
     pub async fn stops_to_ask(&self) -> bool {
         self.definition(PLAN).await.is_ok_and(|definition| definition.contains(STOPS_TO_ASK))
     }
@@ -47,8 +49,10 @@ impl Client {
         self.definition(PLAN).await.is_ok_and(|definition| definition.contains(READS_PARTS))
     }
 
-    /// Whether the installation is known to ignore a cancellation. This asks for the lack of a feature, unlike the
-    /// methods above, so that a user who may not read the definition gets `false` and can still try to cancel.
+    /// Whether the installation is known to ignore a cancellation.
+    ///
+    /// Like the methods above, this returns `false` if the caller may not read the definition. It asks for the lack of
+    /// the feature, so that such a caller can still try to cancel.
     pub(crate) async fn ignores_cancellations(&self) -> bool {
         self.definition(Machine::Deploy.name()).await.is_ok_and(|definition| !definition.contains(CANCELS))
     }

@@ -110,8 +110,9 @@ impl LogReader for StoredLog<'_> {
 }
 
 impl Client {
-    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks, together with any
-    /// incomplete deploys directly before it. `stacks` has names in AWS or globs, and means all stacks if it has none.
+    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks. If deploys directly before
+    /// it have finished only some of their stacks, they are undone too. `stacks` has names in AWS or globs. An empty
+    /// list means all stacks.
     ///
     /// This is for an app without a name, which only its stacks identify. An app with a name uses
     /// `before_last_deploy_of_app`.
@@ -119,7 +120,7 @@ impl Client {
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such deploy, or if the stacks have gone back further already.
     pub async fn before_last_deploy(&self, stacks: NamedStacks) -> Result<String> {
-        self.point_before_last_deploy(LastDeploy { deployer: Deployer::AppOfStacks, stacks }).await
+        self.rollback_to_before_last_deploy(LastDeploy { deployer: Deployer::AppOfStacks, stacks }).await
     }
 
     /// Like [`Client::before_last_deploy`], but only among the deploys of the app with this name.
@@ -127,10 +128,11 @@ impl Client {
     /// # Errors
     /// Fails as [`Client::before_last_deploy`].
     pub async fn before_last_deploy_of_app(&self, name: &str, stacks: NamedStacks) -> Result<String> {
-        self.point_before_last_deploy(LastDeploy { deployer: Deployer::App(name.to_owned()), stacks }).await
+        self.rollback_to_before_last_deploy(LastDeploy { deployer: Deployer::App(name.to_owned()), stacks })
+            .await
     }
 
-    async fn point_before_last_deploy(&self, search: LastDeploy) -> Result<String> {
+    async fn rollback_to_before_last_deploy(&self, search: LastDeploy) -> Result<String> {
         let storage = &self.state_storage().await?;
         let log = self.read_log(storage).await?;
         let attempts = Box::pin(search.find(&log, &StoredLog { client: self, storage })).await?;
@@ -140,8 +142,9 @@ impl Client {
         Ok(attempts.first().point(is_before_run).name())
     }
 
-    /// Returns a rollback that covers `stacks` and the other stacks of the deploy that `rollback_to` names. Returns
-    /// `None` if none of those other stacks has changed since the point to which the rollback goes.
+    /// Returns a rollback that covers `stacks` and the other stacks of the deploy that `rollback_to` names. For
+    /// example, a deploy has changed `Db` and `Api`, and the user rolls back only `Db`. The result then adds `Api`.
+    /// Returns `None` if none of the other stacks has changed since the point to which the rollback goes.
     ///
     /// # Errors
     /// Fails with `CannotRollBack` if the history has no such deploy.
@@ -155,7 +158,8 @@ impl Client {
         let reader = StoredLog { client: self, storage };
 
         let search = LastDeploy { deployer: Deployer::Anybody, stacks };
-        let target = Box::pin(Target::find(rollback_to, &search, None, &log, &reader)).await?;
+        let app_of_caller = None;
+        let target = Box::pin(Target::find(rollback_to, &search, app_of_caller, &log, &reader)).await?;
         Ok(target.with_other_stacks(&search.stacks, &log))
     }
 
@@ -192,7 +196,8 @@ impl Client {
     pub async fn live_deploys(&self) -> Result<LiveDeploys> {
         const RETRIES: usize = 3;
 
-        // A run of any app may delete an entry between the listing and the read. The reads in this file report that as `PlanOutdated`.
+        // A run of any app may delete an entry between the listing and the read. `changed_meanwhile` gives that error
+        // the code `PlanOutdated`, although no plan is involved. The next attempt lists the bucket again.
         for _ in 0..RETRIES {
             match self.read_live_deploys().await {
                 Err(error) if error.is(Code::PlanOutdated) => {}
@@ -250,6 +255,7 @@ impl Client {
         Ok(DeploySummary::read(run, &body)?)
     }
 
+    /// Reads an entry of a stack's history. Returns `None` if it was deleted since the listing.
     async fn stored_entry(
         &self,
         storage: &StateStorage,
@@ -337,8 +343,9 @@ impl Client {
     }
 
     /// Reads an entry, and finds out what has become of its revision. Returns `None` if the entry was deleted since the
-    /// listing. `Earlier` is provisional here: if all later runs are unpublished, `mark_current_items` corrects it to
-    /// `Current`.
+    /// listing.
+    ///
+    /// A published entry that is not the last one gets `Earlier` here. `mark_current_items` may correct that.
     async fn read_history_item(
         &self,
         storage: &StateStorage,
@@ -350,8 +357,8 @@ impl Client {
             return Ok(None);
         };
 
-        // The key of an entry says which revision the stack had before that run. So the revision after a run is in the key of the next
-        // entry, or for the last entry in the state record.
+        // The key of an entry says which revision the stack had before that run. So the revision after this run is in
+        // the key of the next entry. For the last entry, it is in the state record.
         let revision_after = match next_key {
             Some(next_key) => Some(next_key.before.clone()),
             None => self.revision_in_record(stack).await,
@@ -378,14 +385,16 @@ impl Client {
 fn has_published(entry: &Entry, revision_after: Option<&Before>) -> bool {
     match revision_after {
         Some(Before::Revision(revision)) => entry.revision.as_ref() == Some(revision),
-        // The stack was not deployed afterwards, which matches an entry without a revision.
+        // The stack was not deployed afterwards, or its record names no revision. Only an entry without a revision
+        // matches that.
         Some(Before::New) | None => entry.revision.is_none(),
         // The stack had no revision, as after a deploy by another tool, so nothing can be checked.
         Some(Before::Other) => true,
     }
 }
 
-/// Marks the newest published item of each stack as current, because a later, unpublished run leaves the stack with that revision.
+/// Marks the newest published item of each stack as current. For example, Monday's deploy has succeeded, and Tuesday's
+/// was rolled back. The stack still has Monday's revision, although that entry is not the last one.
 fn mark_current_items(newest_first: &mut [HistoryItem]) {
     let mut stacks_with_current = BTreeSet::new();
     for item in newest_first.iter_mut().filter(|item| item.fate != EntryStatus::Unpublished) {

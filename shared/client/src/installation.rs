@@ -117,8 +117,8 @@ impl Installation {
         }
     }
 
-    /// Whether the stack is idle, and has all of its resources. Unlike `has_last_operation_succeeded`, this is also
-    /// true after an upgrade that failed and was rolled back.
+    /// Whether the stack is idle, and has all of its resources. This is also true after an upgrade that has failed and
+    /// was rolled back.
     pub fn is_complete(&self) -> bool {
         ["CREATE_COMPLETE", "UPDATE_COMPLETE", "UPDATE_ROLLBACK_COMPLETE"].contains(&self.status.as_str())
     }
@@ -136,7 +136,8 @@ impl Installation {
         ["CREATE_COMPLETE", "UPDATE_COMPLETE"].contains(&self.status.as_str())
     }
 
-    /// Whether CloudFormation has never created all of the stack, or has begun to delete it. It cannot update such a stack.
+    /// Whether CloudFormation has never created all of the stack, or has failed to delete it. An interrupted `install`
+    /// or `uninstall` can leave such a stack. CloudFormation cannot update it.
     pub fn is_fragment(&self) -> bool {
         ["CREATE_FAILED", "DELETE_FAILED", "REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE", "ROLLBACK_FAILED"]
             .contains(&self.status.as_str())
@@ -168,10 +169,10 @@ impl Client {
         }
     }
 
-    /// Returns the parameters that a user has set: those that differ from their default, and do not come from the package. If the template
-    /// cannot be read, every parameter with a value is treated as set.
+    /// Returns the parameters that a user has set: those that differ from their default, and that `install` does not
+    /// set by itself. If the template with the defaults cannot be read, every default counts as empty.
     pub async fn chosen_parameters(&self, installation: &Installation) -> BTreeMap<String, String> {
-        const SET_BY_PACKAGE: [&str; 4] =
+        const SET_BY_INSTALL: [&str; 4] =
             ["ArtifactBucket", "ArtifactPrefix", "Architecture", BUCKET_DEFAULTS_PARAMETER];
 
         let template = self.cloudformation().get_template().stack_name(CDKD_STACK_NAME).send().await;
@@ -181,7 +182,7 @@ impl Client {
         let mut chosen = installation.parameters.clone();
         chosen.retain(|name, value| {
             let default = defaults.get(name.as_str()).copied().unwrap_or_default();
-            value != default && !SET_BY_PACKAGE.contains(&name.as_str())
+            value != default && !SET_BY_INSTALL.contains(&name.as_str())
         });
         chosen
     }
@@ -240,8 +241,9 @@ impl Client {
         // Bring the stack into a state that CloudFormation can update, or else delete it and start anew.
         let existing = match self.idle_installation(log).await? {
             Some(existing) if existing.is_fragment() => {
-                self.empty_buckets(log).await?;
+                self.empty_runs_and_uploads_buckets(log).await?;
                 self.delete_stack(&existing, log).await?;
+                // The new stack still gets the parameters, the tags and the role of the deleted one.
                 options.inherit(&existing, package);
                 None
             }
@@ -273,7 +275,9 @@ impl Client {
         }
 
         log("waiting for CloudFormation, which is still working on the stack `cdkd`");
-        let idle = self.wait_for_stack(&installation.stack_id, &BTreeSet::new(), log).await?;
+        // Nothing was noted before the operation began, so all events of the stack count as progress.
+        let earlier_event_ids = BTreeSet::new();
+        let idle = self.wait_for_stack(&installation.stack_id, &earlier_event_ids, log).await?;
         Ok(idle.filter(|stack| !stack.is_deleted()))
     }
 
@@ -289,9 +293,11 @@ impl Client {
         }
     }
 
-    /// Returns `WriteBucketDefaults=off` for a first installation, unless the user has `given` that parameter. Service control policies
-    /// often deny the calls that write these settings. An upgrade must not switch it off, because CloudFormation would then delete the
-    /// settings from the existing buckets.
+    /// Returns `WriteBucketDefaults=off` for a first installation, unless the user has `given` that parameter.
+    ///
+    /// With `on`, the template writes settings that S3 gives new buckets anyway, such as encryption and the block of
+    /// public access. Service control policies often deny these calls. An upgrade must not switch the parameter off,
+    /// because CloudFormation would then delete the settings from the existing buckets.
     pub fn parameters_of_new(
         package: &Package,
         given: &BTreeMap<String, String>,
@@ -320,17 +326,17 @@ impl Client {
     /// Creates the state bucket, and asset storage if `ask_for_asset_storage` has asked for it. Returns the response of
     /// `cdkd-bootstrap`.
     ///
-    /// `declined` means that the user wants no asset storage, and overrides that request. A region without asset
-    /// storage is then recorded as keeping the storage of `cdk bootstrap`.
+    /// With `declines_assets` (`--no-assets`), no asset storage is created even if it was asked for. A region without
+    /// asset storage is then recorded as keeping the storage of `cdk bootstrap`.
     ///
     /// # Errors
     /// Returns the error of that function, or of S3.
-    pub async fn finish_installation(&self, declined: bool) -> Result<Value> {
+    pub async fn finish_installation(&self, declines_assets: bool) -> Result<Value> {
         let bucket = self.bucket("artifacts");
         let is_pending = self.is_asset_storage_pending(&bucket).await?;
 
-        let mut payload = json!({ "assets": is_pending && !declined });
-        if declined {
+        let mut payload = json!({ "assets": is_pending && !declines_assets });
+        if declines_assets {
             payload["useCdkBootstrapAssets"] = json!(true);
         }
         let response = self.invoke("cdkd-bootstrap", &payload).await?;
@@ -465,7 +471,8 @@ impl Client {
         format!("https://{bucket}.s3.{}.{}/{key}", self.region, self.region.partition().url_suffix)
     }
 
-    /// Returns a driver for one operation on a stack. Its client token reveals whether a request arrived if the response was lost.
+    /// Returns a driver for one operation on a stack, with a new client token. If the response to a request is lost,
+    /// that token reveals whether CloudFormation has received the request.
     pub(crate) fn stack_driver(&self, region: &Region, stack: &str) -> StackDriver {
         StackDriver::new(&self.config, region, stack)
             .with_client_token(&format!("cdkd-{}", uuid::Uuid::new_v4()))
@@ -512,8 +519,10 @@ impl Client {
     }
 
     /// Waits until CloudFormation has finished its work on a stack, and returns the stack whether or not that work has
-    /// succeeded. A deleted stack has the status `DELETE_COMPLETE`; `None` means that CloudFormation does not know the
-    /// id. `earlier_event_ids` has the ids of the events of previous operations, which do not count as progress.
+    /// succeeded. A deleted stack has the status `DELETE_COMPLETE`. `None` means that CloudFormation does not know it.
+    ///
+    /// `log` gets the number of finished resources. The events in `earlier_event_ids` belong to previous operations,
+    /// and are not counted.
     async fn wait_for_stack(
         &self,
         stack_id: &str,
@@ -542,6 +551,7 @@ impl Client {
         }
     }
 
+    /// Returns the ids of all events so far. Callers note them before an operation, to recognize its events later.
     async fn event_ids(&self, stack_id: &str) -> Result<BTreeSet<String>> {
         let events = self.events(stack_id).await?;
         Ok(events.iter().filter_map(|event| event.event_id().map(str::to_owned)).collect())
@@ -583,7 +593,7 @@ impl Client {
     /// Fails with `NotInstalled`, or with `InstallationFailed` if CloudFormation cannot delete a resource.
     pub async fn uninstall(&self, log: &dyn Fn(&str)) -> Result<()> {
         let installation = self.installation().await?.ok_or_else(|| self.not_installed())?;
-        self.empty_buckets(log).await?;
+        self.empty_runs_and_uploads_buckets(log).await?;
         self.delete_stack(&installation, log).await?;
         // Only cdkd's own artifacts bucket is deleted. A bucket that the user has chosen may contain other things.
         let own_bucket = self.bucket("artifacts");
@@ -610,7 +620,7 @@ impl Client {
     }
 
     /// Empties the buckets of the stack, because CloudFormation does not delete a bucket with objects.
-    async fn empty_buckets(&self, log: &dyn Fn(&str)) -> Result<()> {
+    async fn empty_runs_and_uploads_buckets(&self, log: &dyn Fn(&str)) -> Result<()> {
         for purpose in ["runs", "uploads"] {
             log(&format!("emptying the bucket `{}`", self.bucket(purpose)));
             self.empty_bucket(&self.bucket(purpose)).await?;
@@ -620,7 +630,7 @@ impl Client {
 
     async fn empty_bucket(&self, bucket: &str) -> Result<()> {
         let doing = format!("empty the bucket `{bucket}`");
-        // Some organizations switch on versions for all buckets.
+        // Versions are listed instead of objects, because some organizations switch on versioning for all buckets.
         let list = self.s3.list_object_versions().bucket(bucket).expected_bucket_owner(&self.account);
         loop {
             // Each round deletes what it has listed, so the next round asks for the first page again.

@@ -136,15 +136,15 @@ impl Client {
         if is_stack_forgotten(root, records.get(""), &stack).await? {
             return Ok(Vec::new());
         }
-        // A journal means that a run is unfinished, so the release is refused. The exception is a stack that
-        // CloudFormation has already imported: that run may then be the destroy of a stopped release, which has to
-        // continue.
+        // A journal means that a run is unfinished, so the release is refused. But if CloudFormation has already
+        // imported the stack, the journal may belong to the destroy of an interrupted release, which has to continue.
         if self.has_journal(root).await? && !stack.has_import_template().await? {
             return Err(refused(format!(
                 "{root} cannot go back to CloudFormation, because its last deploy has not finished"
             ))
             .hint("wait for that deploy; if it has stopped, deploy the app with cdkd first"));
         }
+        // The outer error is a failed read. The inner error says why the stack has no usable revision.
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
 
@@ -155,8 +155,8 @@ impl Client {
             self.reconcile_unadopted_resources(&root.region, record).await?;
             observed_by_path.insert(path.clone(), self.observe(&path.record_key(root), record).await?);
         }
-        // `AWS::StackId` changes unless CloudFormation still has a stack with the recorded id. A new id is an obstacle
-        // if the stack passes it to a nested stack.
+        // `AWS::StackId` changes unless CloudFormation still has a stack with the recorded id. If the stack passes its
+        // id to a nested stack, a new id could replace resources there, which no change set would show in advance.
         let keeps_stack_id = observed_by_path.get("").is_some_and(|of_root| of_root.keeps_stack_id);
         if !keeps_stack_id {
             core_obstacles.extend(release::check_new_stack_id(root, &revision).err());
@@ -170,8 +170,8 @@ impl Client {
             &mut core_obstacles,
         );
 
-        // CloudFormation would give each import the current value of its export, and so change resources without a
-        // plan. A stack that still uses an earlier value is therefore refused.
+        // A stack may still use an earlier value of an export, such as the ARN of a queue that has since been replaced.
+        // CloudFormation would give it the current value, and so change resources without a plan. That is refused.
         for (path, record) in &records {
             let exports = self.exports_of_producers(record).await?;
             core_obstacles
@@ -182,13 +182,17 @@ impl Client {
     }
 
     /// Compares a record with the *unadopted* resources, which an adoption had to leave in the stack's former
-    /// CloudFormation stack. If the record expects a resource there that is no longer in that stack, its entry loses
-    /// that location, in memory only. The reverse case fails: that stack has such a resource, but the record no longer
-    /// lists it.
+    /// CloudFormation stack. The two can disagree in two ways:
+    ///
+    /// - The record places a resource in that stack, but the stack no longer has it. The resource then loses that
+    ///   location in `record`, which is not saved.
+    /// - That stack has a resource that the record no longer lists, such as a database that has moved to another stack
+    ///   of the app. The function then fails.
     async fn reconcile_unadopted_resources(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
         let Some(name) = name_in_stack_id(&stack_id) else { return Ok(()) };
         let stack = self.released_stack(region, name);
+        // A stack in `REVIEW_IN_PROGRESS` has only a change set that nobody has executed, so it counts as missing.
         let exists =
             stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
         let template = if exists { stack.template().await? } else { None };
@@ -255,8 +259,10 @@ impl Client {
         Ok(())
     }
 
-    /// Undoes an import, which deletes nothing because all resources are retained. Does nothing if a concurrent release has made cdkd
-    /// forget the stack.
+    /// Undoes an import. That deletes no resource, because the import template retains them all.
+    ///
+    /// Does nothing if the stack's record cannot be read. A concurrent release may have made cdkd forget the stack, and
+    /// undoing the import would then leave the resources without any owner.
     async fn undo_stack_import(&self, plan: &HandBack) -> Result<()> {
         let stack = self.released_stack(&plan.key.region, &plan.name);
         let has_state_record = self.record(&plan.key).await.is_ok();
@@ -274,7 +280,9 @@ impl Client {
         refuse_release(self.obstacles_of_release(plans, &[]).await?)
     }
 
-    /// Returns everything that [`Client::check_release`] would refuse, except for the resources that `may_recreate` names.
+    /// Returns the obstacles that remain once the plans are made. These include a second `Create` request to a custom
+    /// resource, an export name that is taken, new user data for EC2 instances, and missing parameters. `may_recreate`
+    /// names the resources for which the user accepts a second `Create` or new user data.
     ///
     /// # Errors
     /// Fails if the stacks cannot be read.
@@ -303,12 +311,15 @@ impl Client {
         self.target(plan).await?.rehearse(plan).await
     }
 
-    /// Refuses an export whose name another stack of CloudFormation or of the release has. CloudFormation would notice that only after
-    /// cdkd has forgotten the stack.
+    /// Refuses an export whose name is taken, either by another stack of the release or by a CloudFormation stack.
+    /// CloudFormation itself would notice that only in the last step, after cdkd has forgotten the stack.
+    ///
+    /// The exports of CloudFormation are not checked if the caller may not list them.
     ///
     /// # Errors
     /// Fails with `CannotRelease`.
     pub async fn check_export_names(&self, plans: &[&HandBack]) -> Result<()> {
+        // This maps the region and the name of each export to the stack of the release that has it.
         let mut exporters = BTreeMap::new();
         for plan in plans {
             let record = self.record(&plan.key).await?;
@@ -367,9 +378,9 @@ impl Client {
     /// Updates an imported stack with the template that cdkd had deployed. cdkd must have forgotten the stack already.
     /// For a stack whose adoption is unfinished, this undoes the adoption instead.
     ///
-    /// An empty list means that the stack is finished. But an update needs the exports that the stack imports. So if it
-    /// imports from any of the `unfinished_stacks`, this does nothing and returns those, and the caller has to finish
-    /// them first.
+    /// Returns the producers that have to be finished first. For example, `Api` imports from `Db`, and `Db` is among
+    /// the `unfinished_stacks`. The update of `Api` needs that export, so the call changes nothing and returns `Db`. An
+    /// empty list means that the stack is finished.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation cannot update the stack, or has not imported it.
@@ -412,8 +423,9 @@ impl Client {
         }
 
         let finished = stack.finish().await;
-        // The update of a parent may update its nested stacks again, which removes the statements that AWS has added to the policies of
-        // their ECR repositories. They are put back even if the update has failed.
+        // AWS adds statements to the policy of an ECR repository, as when Lambda pulls images from it. The update of a
+        // parent may update its nested stacks again, which removes these statements there. So they are put back, even
+        // if the update has failed.
         let restored = stack.restore_nested_statements().await;
         finished.and(restored).map(|()| Vec::new())
     }

@@ -22,8 +22,9 @@ use crate::screen::follow::now;
 /// How many milliseconds a deploy may create resources before it is stopped. If it finishes in that time, the next attempt waits less.
 const MILLISECONDS_BEFORE_STOP: [u64; 3] = [300, 100, 0];
 
-/// If stacks that are deployed one at a time need longer than this, they are assumed to be deadlocked.
-const IN_ORDER_TIME_LIMIT: Duration = Duration::from_mins(15);
+/// The time limit for a deploy of one stack at a time. If a consumer takes the only slot before its producer, both wait
+/// for each other forever, so a longer deploy counts as deadlocked.
+const DEADLOCK_TIME_LIMIT: Duration = Duration::from_mins(15);
 
 /// A scenario that is being carried out.
 pub struct ScenarioRun<'p> {
@@ -58,6 +59,7 @@ impl ScenarioRun<'_> {
             ScenarioKind::Stopped => self.deploy_after_stop(&assembly).await?,
             ScenarioKind::RoutesCalled => {
                 self.expect_deploy("deploy", "deployed", &assembly).await?;
+                // The original app has the route `first`, and the changed version adds `second`.
                 self.call_route("first").await?;
             }
             ScenarioKind::Plain | ScenarioKind::SearchedForSecret | ScenarioKind::OneStackAtATime => {
@@ -130,8 +132,8 @@ impl ScenarioRun<'_> {
         ))
     }
 
-    /// Starts a deploy, and stops it once it has created resources for the time `pause`. Returns `true` if it was
-    /// stopped, and `false` if it has succeeded before that.
+    /// Starts a deploy, waits until it begins to create resources, and stops it after the time `pause`. Returns `true`
+    /// if it was stopped, and `false` if it has succeeded before that. A deploy that fails is an error.
     async fn stop_half_way(&self, assembly: &str, pause: Duration) -> Result<bool> {
         let execution = self.client.start(Machine::Deploy, &self.input(assembly)).await?;
         let mut last_response = Instant::now();
@@ -171,6 +173,7 @@ impl ScenarioRun<'_> {
         self.scenario.name_of(self.prefix, stack)
     }
 
+    /// Returns the input of a deploy of the scenario's stacks.
     fn input(&self, assembly: &str) -> Value {
         let mut input = json!({ "assembly": assembly, "stacks": self.scenario.prefixed_stacks(self.prefix) });
         if self.scenario.kind == ScenarioKind::OneStackAtATime {
@@ -213,7 +216,8 @@ impl ScenarioRun<'_> {
         Ok(archive.file("manifest.json", manifest.to_string().into_bytes()))
     }
 
-    /// Carries out a deploy, notes how long it took, and returns its outcome.
+    /// Carries out a deploy, and records its time under the label `step`. Returns the field `outcome` of the run's
+    /// output, such as `deployed` or `unchanged`.
     async fn timed_deploy(&self, step: &'static str, assembly: &str) -> Result<Value> {
         let input = self.input(assembly);
         let run = Box::pin(self.execute(Machine::Deploy, &input));
@@ -244,6 +248,7 @@ impl ScenarioRun<'_> {
             outcome = self.client.follow(&execution) => outcome,
             reason = self.wait_for_reason_to_give_up(), if machine == Machine::Deploy => {
                 self.client.stop(&execution).await?;
+                // The clean-up must not begin before the stopped execution has ended.
                 self.client.follow(&execution).await?;
                 Err(reason)
             }
@@ -254,7 +259,7 @@ impl ScenarioRun<'_> {
     async fn wait_for_reason_to_give_up(&self) -> Error {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {
-            if self.scenario.kind == ScenarioKind::OneStackAtATime && began.elapsed() > IN_ORDER_TIME_LIMIT {
+            if self.scenario.kind == ScenarioKind::OneStackAtATime && began.elapsed() > DEADLOCK_TIME_LIMIT {
                 return Error::with_code(
                     Code::Unexpected,
                     "the deploy of the sample app did not finish in time; its stacks may be waiting for each other",
