@@ -52,26 +52,29 @@ pub(crate) struct OwnMetadata {
     /// By JSON pointer, which parts of the properties are secrets, where the text alone does not say so.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub texts: Option<Value>,
-    /// The client token of the call that returned the attributes of a custom resource. During the run, cdkd uses it to find the
-    /// secret values of the response, which the record does not contain. After a response with `NoEcho`, it is a
-    /// `KeptResponse` as text, which also names the attribute store.
+    /// The id of a custom resource's last response, which is the client token of the call that returned the attributes.
+    /// The record does not contain the secret values of the response, and cdkd finds them by this id during the run.
+    /// After a response with `NoEcho`, the text is `{token}@{attribute store}` (a `KeptResponse`).
     pub answered: Field<String>,
     /// The secret in Secrets Manager that has the secret attributes. It is deleted with the resource.
     pub attribute_store: Field<String>,
     /// Set if a deploy has taken the dynamic references in the properties from the template. Without the flag, a scrub may have
     /// put them into the record in the place of plaintext secrets.
     pub references_are_sent: Field<bool>,
-    /// The attributes of a custom resource that look like credentials, but are parts of names.
+    /// The attributes of a custom resource that look like credentials, but are recorded in plain text on purpose,
+    /// because they are parts of names.
     pub public_attributes: List<String>,
-    /// The JSON pointers of properties whose value is unchanged but is now stored differently, for example as a dynamic reference.
-    /// A rollback restores them without calling AWS.
+    /// The JSON pointers of properties whose value is unchanged but is now stored differently. For example, a dynamic
+    /// reference has taken the place of the same password in plain text. A rollback restores the earlier forms without
+    /// calling AWS.
     pub respelled: List<String>,
     /// The nonce of the run that has set `respelled`.
     pub respelled_by: Field<String>,
-    /// By property, the value that AWS had before a template set it, so that a rollback can restore it. A value is left out if
-    /// resetting the property restores it anyway.
-    /// For an API deployment that has taken over a stage from outside of the stack, `StageName` has the id of the deployment that the
-    /// stage served before. The deployments that replace it keep that id as `"StageName": {"inherited": id}`.
+    /// By property, the value that AWS had before a template first set the property, so that a rollback can restore
+    /// that value. A value is left out if resetting the property restores it anyway. An API deployment uses the field
+    /// for another purpose. If it has taken over a stage from outside of the stack, `StageName` has the id of the
+    /// deployment that the stage served before. The deployments that replace it keep that id as `"StageName":
+    /// {"inherited": id}`.
     pub found_values: Field<Object>,
     /// Set while the create has not ended.
     pub unfinished: Field<bool>,
@@ -82,11 +85,14 @@ pub(crate) struct OwnMetadata {
     pub incomplete: Field<bool>,
     /// Set if the resource may be gone, so that the next run reads it first.
     pub doubtful: Field<bool>,
-    /// The nonce of the run whose rollback has discarded this replacement, or has received this physical id from a handler.
+    /// The nonce of the run whose rollback has dealt with this physical resource, in one of two ways. In a pending
+    /// delete, the run had created the resource as a replacement, and the rollback has discarded it. In a custom
+    /// resource, the handler has answered the rollback with this new physical id.
     pub undone_by: Field<String>,
     /// The nonce of the first deploy that has failed to delete the resource. Later deploys try again only if that can lose nothing.
     pub failed_delete: Field<String>,
-    /// If several resources share an attachment or the stage of an API, the resource with the highest rank has written it last.
+    /// The order of resources that write to the same thing in AWS, such as two policies of one bucket, or two
+    /// deployments of one API stage. The resource with the highest rank has written last.
     pub rank: Field<u64>,
     /// The properties that have drifted. The next deploy sets them again.
     pub changed_by_hand: List<String>,
@@ -94,9 +100,11 @@ pub(crate) struct OwnMetadata {
     pub attempted: Field<Attempted>,
     /// When cdkd sent a Cloud Control request that it later cancelled or stopped waiting for. The service may still be working on it.
     pub given_up_at: Field<Timestamp>,
-    /// The token of that request. The next call for the resource waits for its end.
+    /// The token of the request that `givenUpAt` refers to. The next call for the resource waits for the end of that
+    /// request.
     pub given_up_request: Field<String>,
-    /// The properties that a rollback could not restore, because AWS keeps their values.
+    /// The properties that a rolled-back run has set, and that no update can remove again. AWS keeps their values, and
+    /// the rollback reports them at its end.
     pub residue: List<String>,
     /// Set in a pending delete that a failed create or a rollback has left. It says whether cdkd is sure to have created the resource.
     pub remnant: Field<Taint>,
@@ -109,8 +117,9 @@ pub(crate) struct OwnMetadata {
     /// - `imported` means that an imported source did not have the app's properties yet.
     /// - `withOldSecret` means that it has captured an earlier value of a secret, or code that was patched by hand.
     pub source_digest: Field<String>,
-    /// The digest of the code that a Lambda version has captured. It is `unknown` if cdkd did not create the version or API
-    /// deployment. `sourceDigest` then only describes the sources as cdkd found them.
+    /// The digest of the code that a Lambda version has captured. The word `unknown` marks a version or an API
+    /// deployment that cdkd did not create. Its `sourceDigest` describes the sources as cdkd found them, which may not
+    /// be what was captured.
     pub code_digest: Field<String>,
     /// Set in a pending delete whose resource is moving to another stack.
     pub departure: Field<Verbatim<Departure>>,
@@ -118,8 +127,9 @@ pub(crate) struct OwnMetadata {
     pub arrival: Field<Verbatim<Arrival>>,
     /// The last other stack to which the resource has belonged.
     pub former_stack: Field<StackName>,
-    /// The outputs of former stacks that referred to the resource, in the form of `readValues`. Stacks that have read these outputs
-    /// still use the resource. The entry `*` stands for any output, and has the id and the attributes of the resource.
+    /// The outputs of former stacks that referred to the resource, in the form of `readValues`. For example, a stack
+    /// has read the name of a bucket with `Fn::GetStackOutput`, and still uses the bucket after the bucket has moved.
+    /// The entry `*` stands for any output, and has the id and the attributes of the resource.
     pub former_outputs: Field<Verbatim<ReadValues>>,
     #[serde(flatten)]
     unknown: Object,
@@ -155,13 +165,14 @@ impl Part {
 #[serde_with::apply(Field => #[serde(default, skip_serializing_if = "Field::is_absent")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Attempted {
-    /// Its client token.
+    /// The client token of the failed call.
     pub call: Field<String>,
-    /// The values that it should have set. The next deploy sets these properties as its template says.
+    /// The values that the call should have set. The next deploy sets these properties as its template says.
     pub properties: Field<Object>,
     /// The nonce of the last run that could not roll back the update.
     pub undo: Field<String>,
-    /// The handler had not answered when cdkd stopped waiting. It may finish after the rollback, so the rollback keeps `properties`.
+    /// Set if the handler of a custom resource had not answered when cdkd stopped waiting. The handler may finish after
+    /// the rollback, so the rollback keeps `properties`.
     pub unanswered: Field<bool>,
     #[serde(flatten)]
     pub unknown: Object,

@@ -53,8 +53,9 @@ pub struct Arrival {
     /// The location that the resource has in the deployed template. After several moves without a deploy, this is where
     /// the first one began.
     pub from: ResourceLocation,
-    /// Whether the stack has published its outputs since the move. Its record then lists what the resource imports, so
-    /// the former stack may drop its departure. A destroy that moves resources back sets this flag at once.
+    /// Whether the new stack has published its outputs since the move. Its record then lists the imports that the
+    /// resource uses, so the former stack may drop its departure. A destroy that moves resources back sets this flag at
+    /// once.
     pub published: bool,
 }
 
@@ -105,10 +106,11 @@ impl ResourceState {
         self.change_cdkd_metadata(|metadata| metadata.arrival.set(arrival.map(Into::into)));
     }
 
-    /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so
-    /// that a version of cdkd which knows no moves does not delete it either.
+    /// Returns the resource state that the former stack keeps as a pending delete. The state gets the deletion policy
+    /// `Retain`, so that even a version of cdkd which knows no moves does not delete the resource.
     #[must_use]
     pub fn into_departure(mut self, to: &ResourceLocation) -> Self {
+        // If the state is a departure already, its `Retain` must not be saved as the resource's own policy.
         self.restore_policy();
         let departure = Departure { to: to.clone(), deletion_policy: self.deletion_policy.clone() };
         self.change_cdkd_metadata(|metadata| metadata.departure.set(Some(departure.into())));
@@ -120,13 +122,14 @@ impl ResourceState {
     /// Returns the resource state for the record of the destination.
     #[must_use]
     pub fn into_arrival(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
-        // After the moves from `A` to `B` and from `B` to `C` without a deploy, the deployed template still has `A`, so
-        // the arrival keeps `A`. After a move back from `B` to `A`, the arrival names `B`.
-        let deployed_location = match self.arrival() {
+        // For example, a resource moves from `A` to `B`, and then to `C` without a deploy in between. The deployed
+        // template still has `A`, so the arrival keeps `A`. If the resource moves back to `A` instead, the arrival
+        // names `B`, because it would otherwise name its own location.
+        let moved_from = match self.arrival() {
             Some(earlier_move) if earlier_move.from != *to => earlier_move.from,
             _ => from.clone(),
         };
-        self.set_arrival(Some(Arrival { from: deployed_location, published: false }));
+        self.set_arrival(Some(Arrival { from: moved_from, published: false }));
 
         self.restore_policy();
         self.cancel_departure();
@@ -142,7 +145,8 @@ impl ResourceState {
             return;
         };
 
-        // The departure has `null` if the resource had no policy. A policy that only another tool knows is restored too.
+        // The departure has `null` if the resource had no policy. An unreadable policy is a value that only another
+        // tool knows, and is restored too.
         let had_policy = policy.get().is_some() || policy.is_unreadable();
         self.deletion_policy = if had_policy { policy } else { Field::Absent };
     }
@@ -195,9 +199,9 @@ impl Record {
     pub fn owns(&self, state: &ResourceState) -> bool {
         let current = self.resource_states().map(|(_, recorded)| recorded);
         let pending = self.pending_resources().map(|(_, recorded)| recorded);
-        let staying = pending.filter(|recorded| recorded.cdkd_metadata().departure.is_absent());
+        let pending_and_not_moved = pending.filter(|recorded| recorded.cdkd_metadata().departure.is_absent());
 
-        current.chain(staying).any(|recorded| recorded.has_same_id(state))
+        current.chain(pending_and_not_moved).any(|recorded| recorded.has_same_id(state))
     }
 
     /// Sets `Arrival::published` in all arrivals. They stay in the record until `finish_arrivals` removes them.

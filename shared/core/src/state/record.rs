@@ -73,15 +73,17 @@ pub struct Record {
     /// The keys of `outputs` that are exports.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) export_names: List<ExportName>,
-    /// The exports that a run has begun to remove, with their values. They cannot be imported.
+    /// The withdrawn exports, which a run has begun to remove, with their values. They cannot be imported.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) withdrawing: Field<Object>,
-    /// By export, the earlier values that are still used by consumers whose records do not say which resources are behind them.
+    /// By export, the earlier values that a consumer may still use, if the record of that consumer does not say which
+    /// resources are behind its imports. For example, the export had the name of a table that has since been replaced.
     pub(super) superseded: Field<Object>,
     /// The names that a run of this stack is about to export.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) claims: List<ExportName>,
-    /// The exports that stay only for their existing consumers, with the ids of the resources that they refer to.
+    /// The retired exports, which have left the template and stay for their existing consumers. Each has the addresses
+    /// of the resources that it refers to.
     pub(super) retired: Field<Verbatim<RetiredExports>>,
     /// By export, the resources from which its current and earlier values come.
     pub(super) origins: Field<Verbatim<Provenances>>,
@@ -165,7 +167,8 @@ pub struct Deploy {
     pub notification_arns: Vec<String>,
     /// The role of the stack, if it is not that of cdkd (requirement U9).
     pub role: Option<RoleArn>,
-    /// The role of a run that has not published, if it differs from `role`. The open calls of that run are recovered with it.
+    /// The role of a run that has not published, if it differs from `role`. If that run dies, its open calls are
+    /// recovered with the role that has sent them.
     pub attempt: Option<Attempt>,
     /// By address, a digest of the physical resource at the time when the revision was published. A rollback returns to these resources.
     pub resources: Map<String, Value>,
@@ -174,14 +177,16 @@ pub struct Deploy {
     /// The addresses of the resources that the revision does not have, and that its deploy has yet to delete. An address followed by
     /// `#`, such as `Queue#`, stands for the pending deletes of that address.
     pub left_over: Vec<String>,
-    /// The exports that the revision does not have, and that stay for their consumers. Another stack may own their names by now.
+    /// The held exports, which the revision no longer has, and which stay until their consumers are deployed. Another
+    /// stack may own their names by now.
     pub held_exports: Vec<String>,
     /// Whether another tool has deployed the stack, and cdkd has published no revision since.
     #[serde(rename = "takenOver")]
     pub is_taken_over: bool,
     /// By export, the digest of the value that the last successful deploy imported.
     pub built_on: Map<String, Value>,
-    /// Whether drift was accepted since the last successful deploy, so that the next one undoes it.
+    /// Whether drift was accepted into the record since the last successful deploy. The next deploy then sets the
+    /// values of the template again.
     #[serde(rename = "acceptedChanges")]
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, as `{logical id: {type: name}}`. The next deploy reuses them.
@@ -316,7 +321,7 @@ impl Record {
     }
 
     fn parse_up_to(newest_version: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
-        // A sound record is parsed only once.
+        // Almost every record is valid, and needs only this one pass.
         if let Ok(record) = serde_json::from_slice::<Self>(body)
             && record.is_usable(newest_version)
         {
@@ -330,8 +335,8 @@ impl Record {
         check_field_types(&document, key)?;
         check_resources(&document, key)?;
 
-        // A record can pass all checks because a field occurs twice. Serde refuses that in a struct, but `document` has
-        // only the last value, and so may be readable.
+        // The checks have found nothing. Perhaps a field occurs twice in the JSON, which serde refuses for a struct.
+        // `document` has only the last of the two values, so converting it may succeed.
         convert(&Value::Object(document)).ok_or_else(|| damaged_error(key, "has a field of the wrong type"))
     }
 
@@ -442,9 +447,10 @@ impl Record {
 
     /// Returns the outputs in stored form, without their duplicates under export names.
     ///
-    /// A record does not say which keys are output names, and an export may have the name of its own output. So an
-    /// export is left out only if its name is not a valid output name, or if a key that is not an export has the same
-    /// value.
+    /// For example, the output `Url` is exported as `Shop-Url`, and the record has the value under both keys. But an
+    /// output may also be exported under its own name, and then has only one key. The record does not say which case
+    /// applies. So a key that is an export is left out only if it cannot be the name of an output (`Shop-Url` has a
+    /// hyphen), or if a key that is no export has the same value.
     pub fn outputs_of_template(&self) -> Map<String, Value> {
         let outputs_and_exports = self.outputs();
         let exports = self.exported_names();
@@ -453,11 +459,11 @@ impl Record {
         let mut outputs = Map::new();
         for (name, value) in &outputs_and_exports {
             if is_export(name) {
-                let is_output_name = name.chars().all(|letter| letter.is_ascii_alphanumeric());
+                let may_be_output_name = name.chars().all(|letter| letter.is_ascii_alphanumeric());
                 let is_duplicate = outputs_and_exports
                     .iter()
                     .any(|(other, other_value)| !is_export(other) && strictly_equal(other_value, value));
-                if !is_output_name || is_duplicate {
+                if !may_be_output_name || is_duplicate {
                     continue;
                 }
             }
@@ -515,8 +521,9 @@ impl Record {
         self.deploy.get().is_none_or(|deploy| deploy.deployed)
     }
 
-    /// Whether no tool has deployed the stack yet. This is the opposite of [`Self::was_deployed`], except that both are true for an
-    /// empty record without `deploy`, such as one from `Record::new`.
+    /// Whether no tool has deployed the stack yet. This is usually the opposite of [`Self::was_deployed`]. The
+    /// exception is an empty record without `deploy`, such as the result of `Record::new`, for which both methods
+    /// return true.
     pub fn is_new(&self) -> bool {
         match self.deploy.get() {
             Some(deploy) => !deploy.deployed,
@@ -686,14 +693,15 @@ impl PendingDelete {
         self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
     }
 
-    /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete, so that
-    /// no delete is needed.
+    /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete. For
+    /// example, a resource was replaced, and has since got its earlier physical resource back. No delete is needed
+    /// then.
     pub fn is_in_use_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         if !crate::state::is_same(&self.state, state) {
             return false;
         }
-        // An attachment, such as a bucket policy, still needs its delete step, which hands the attachment over to
-        // `state`.
+        // For example, an old and a new `AWS::S3::BucketPolicy` name the same bucket. The old entry of such an
+        // attachment still needs its delete step, which hands the policy of the bucket over to `state`.
         if crate::resource_types::facts(state.type_name()).identity.is_attachment {
             return false;
         }

@@ -4,9 +4,11 @@
 //! The *producer* is the stack that exports a value, and a *consumer* is a stack that imports it. A *root* is a stack that is not
 //! nested. `docs/contributing/state-documents.md` describes the fields.
 //!
-//! Only [`crate::references::imports`] writes the lists of reads, and only
-//! [`crate::references::export_state`] writes what is exported. A test searches the sources for other
-//! callers.
+//! A record has five *lists of reads*, which name what its stack needs from other stacks: `imports`, `cfnImports`,
+//! `outputReads`, `cfnOutputReads` and `dependsOn`. The trait `Entry` lets one function work on any of these lists.
+//!
+//! Only [`crate::references::imports`] writes the lists of reads, and only [`crate::references::export_state`] writes
+//! what is exported. A test searches the sources for other callers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,8 +97,8 @@ pub struct Dependency {
     pub source_region: String,
 }
 
-/// An export of a stack that CloudFormation manages. The reference is weak until a record of that region
-/// exports the name.
+/// An export that the stack imports from a CloudFormation stack. The reference is weak at first. It becomes strong when
+/// a record of that region exports the name, as after cdkd has adopted the producer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CfnImport {
@@ -131,6 +133,7 @@ impl ProxySettings {
         self.exports || self.imports || self.outputs
     }
 
+    /// Returns the purposes that either side has.
     #[must_use]
     pub const fn or(self, other: Self) -> Self {
         Self {
@@ -140,6 +143,7 @@ impl ProxySettings {
         }
     }
 
+    /// Returns the purposes that `other` does not have.
     #[must_use]
     pub const fn without(self, other: Self) -> Self {
         Self {
@@ -230,7 +234,7 @@ impl Record {
         Ok(E::list(self).items().map(|entry| E::clone(entry)).collect())
     }
 
-    /// Returns the elements of a list of reads unchanged, so that unknown fields are kept.
+    /// Returns the elements of a list of reads as JSON, so that unknown fields are kept. Null elements are dropped.
     pub(crate) fn raw_reads<E: Entry>(&self) -> Vec<Value> {
         let entries = E::list(self).get().into_iter().flatten();
         entries.map(|entry| json!(entry)).filter(|entry| !entry.is_null()).collect()
@@ -290,12 +294,12 @@ impl Record {
         self.outputs.set(Some(Object(outputs)));
     }
 
-    /// Returns the exports that a run has begun to remove, with their values. They cannot be imported.
+    /// Returns the withdrawn exports, which a run has begun to remove, with their values. They cannot be imported.
     pub fn withdrawing(&self) -> Map<String, Value> {
         self.withdrawing.to_map()
     }
 
-    /// Removes the field if there are no exports. Only [`crate::references::export_state`] may call this.
+    /// Sets the withdrawn exports. Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_withdrawing(&mut self, exports: Map<String, Value>) {
         self.withdrawing.set_map(exports);
     }
@@ -306,18 +310,20 @@ impl Record {
         self.output_texts.to_map()
     }
 
-    /// Removes the field if there are no notes.
+    /// Sets the notes about the secrets in the outputs.
     pub(crate) fn set_output_texts(&mut self, texts: Map<String, Value>) {
         self.output_texts.set_map(texts);
     }
 
-    /// Returns the earlier values of each export, oldest first. They cannot be imported, but consumers may still use them. So cdkd
-    /// scans for consumers before it deletes a resource that such a value refers to.
+    /// Returns the earlier values of each export, oldest first. They cannot be imported any more.
+    ///
+    /// For example, a table was replaced, and the export now has the name of the new table. A consumer that has not
+    /// been deployed since still uses the old name. So cdkd scans for consumers before it deletes the old table.
     pub fn superseded(&self) -> Map<String, Value> {
         self.superseded.to_map()
     }
 
-    /// Removes the field if there are no values. Only [`crate::references::export_state`] may call this.
+    /// Sets the earlier values of the exports. Only [`crate::references::export_state`] may call this.
     pub(crate) fn set_superseded(&mut self, values: Map<String, Value>) {
         self.superseded.set_map(values);
     }
@@ -332,7 +338,8 @@ impl Record {
         self.claims.set_items(names.iter().cloned());
     }
 
-    /// Returns the exports that stay only for their existing consumers. The record of a root includes those of its nested stacks.
+    /// Returns the retired exports, which have left the template and stay for their existing consumers. The record of a
+    /// root includes the retired exports of its nested stacks.
     pub fn retired_exports(&self) -> RetiredExports {
         self.retired.cloned().unwrap_or_default()
     }
@@ -354,7 +361,8 @@ impl Record {
         }
     }
 
-    /// Returns the outputs that CloudFormation stacks may read. The proxy stack keeps them for as long as it has the exports.
+    /// Returns the outputs that CloudFormation stacks may read. The proxy stack has these outputs for as long as it
+    /// mirrors the exports.
     pub fn proxy_outputs(&self) -> BTreeSet<String> {
         self.proxy_outputs.items().cloned().collect()
     }
@@ -382,7 +390,7 @@ impl Record {
         if !placeholders::lift(value, notes.as_ref()).secrets().is_empty() {
             return true;
         }
-        // Notes say exactly which parts are secrets. Only without them is the text itself searched.
+        // A note says exactly which parts are secrets. So with a note, a `***` that is left is ordinary text.
         if notes.is_some() {
             return false;
         }
@@ -391,9 +399,9 @@ impl Record {
         text.contains(MASK) || !dynamic_reference::find_all(text).is_empty()
     }
 
-    /// Returns what other stacks can import from this one, with the stored values. These are the outputs in
-    /// `exportNames`. A record below version 9 does not have this list, so all of its outputs can be imported.
-    /// Exports that a run is removing are always left out.
+    /// Returns what other stacks can import from this stack, with the stored values. These are the outputs in
+    /// `exportNames`. If the record does not list its exports (see `lists_exports`), all of its outputs can be
+    /// imported. Withdrawn exports are always left out.
     pub fn importable(&self) -> Map<String, Value> {
         let mut outputs = self.outputs();
         if self.lists_exports() {
@@ -410,8 +418,11 @@ impl Record {
         self.importable().shift_remove(name)
     }
 
-    /// Returns the names that no other stack in the region may export: the exports, the claimed names, and the exports that a run is
-    /// removing (a refused run publishes them again). A record below version 9 reserves only its claimed names.
+    /// Returns the names that no other stack in the region may export: the exports, the claimed names, and the
+    /// withdrawn exports. A withdrawn export keeps its name, because cdkd publishes the export again if the run is
+    /// refused.
+    ///
+    /// A record that does not list its exports (see `lists_exports`) reserves only its claimed names.
     pub fn reserved_names(&self) -> Vec<ExportName> {
         if !self.lists_exports() {
             return self.claimed_names();

@@ -3,7 +3,12 @@
 //! A state record never has a secret in plain text. It has the *stored form*, such as `{{resolve:secretsmanager:db}}` or `***`, and
 //! *notes* that mark secrets which cannot be recognized from that text alone. Planning and provisioning use these methods to convert
 //! between the stored form and a [`Node`], in which secrets are values of their own kind.
-//! The notes are `texts` in the resource's field `metadata.cdkd`, which `cdkd_metadata` reads and `change_cdkd_metadata` writes.
+//! The notes are stored in the resource's field `metadata.cdkd.texts`.
+//!
+//! To *respell* a property is to change its stored form without changing its value. For example, the record has a
+//! password in plain text, and the new template has a dynamic reference to a secret with that same password. AWS needs
+//! no call, and only the record gets the reference. The record also lists the respelled properties, so that a rollback
+//! can restore their earlier forms.
 
 use std::collections::BTreeSet;
 
@@ -37,8 +42,8 @@ impl ResourceState {
         self.cdkd_metadata().attribute_store.as_str()
     }
 
-    /// Like `set_attributes`, but if the attributes refer to an attribute store, also records it as the store of this
-    /// resource, which is deleted with the resource.
+    /// Like `set_attributes`, but also remembers the attribute store to which the attributes refer, if there is one.
+    /// That store is later deleted with the resource.
     pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
         let store = attributes.values().flat_map(json::strings).find_map(attribute_store::store_named_in);
         if let Some(store) = store {
@@ -47,7 +52,8 @@ impl ResourceState {
         self.set_attributes(attributes);
     }
 
-    /// Returns the secrets in the properties that other resources have generated.
+    /// Returns the generated secrets that the properties use. A *generated* secret is a secret attribute of another
+    /// resource, such as the secret key of an `AWS::IAM::AccessKey`.
     pub fn generated_secrets(&self) -> Vec<GeneratedSecret> {
         // Only the notes can say that a secret is generated, so without them the properties need not be parsed.
         if self.cdkd_metadata().texts.is_none() {
@@ -56,17 +62,20 @@ impl ResourceState {
         self.parsed_properties().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
     }
 
-    /// Returns the responses of custom resource handlers whose secrets the properties use. A [response](Self::response)
-    /// is identified by the client token of the call that returned it.
+    /// Returns the ids of the custom resources' responses from which the properties use a secret. The id of a response
+    /// is the client token of the call that returned it.
     pub fn used_responses(&self) -> BTreeSet<String> {
         let handler_secrets =
             self.generated_secrets().into_iter().filter(|secret| is_custom(&secret.type_name));
         handler_secrets.map(|secret| secret.identifier).collect()
     }
 
-    /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response. Both
-    /// are given by the client tokens of their calls. A rollback needs this, because a custom resource that was rolled
-    /// back has a new response, while the state to restore still names the old one.
+    /// Makes the secrets in the properties refer to the `present` response of a custom resource instead of its
+    /// `earlier` response. Both are given by the client tokens of their calls.
+    ///
+    /// For example, this resource uses a password that a custom resource returns. A rollback calls the handler again,
+    /// and so gets a new response. But the state to which this resource is rolled back still names the response from
+    /// before the run.
     pub fn redirect_response(&mut self, earlier: &str, present: &str) {
         let Some(notes) = &self.cdkd_metadata().texts else { return };
 
@@ -79,16 +88,19 @@ impl ResourceState {
         }
     }
 
-    /// Updates the properties that use secret attributes of another resource, whose state has changed from `earlier` to `present`.
-    /// Such an attribute is stored as a reference to the attribute store, and the old reference is replaced by the new one.
+    /// Replaces the references to the secret attributes of another resource in the properties. `earlier` and `present`
+    /// are two states of that other resource.
+    ///
+    /// For example, a custom resource has returned a new password. Its attribute then refers to a new field of its
+    /// attribute store. Each property that has the reference to the old field gets the reference to the new field.
     pub(crate) fn update_secret_attribute_references(&mut self, earlier: &Self, present: &Self) {
-        let present = present.attributes();
+        let present_attributes = present.attributes();
         let mut properties = self.properties().clone();
 
         for (name, old_value) in earlier.attributes() {
             if let Some(old_reference) = old_value.as_str()
                 && attribute_store::store_named_in(old_reference).is_some()
-                && let Some(Value::String(new_reference)) = present.get(&name)
+                && let Some(Value::String(new_reference)) = present_attributes.get(&name)
             {
                 json::edit_strings(&mut properties, &mut |text| {
                     *text = text.replace(old_reference, new_reference);
@@ -98,8 +110,8 @@ impl ResourceState {
         self.set_properties(properties);
     }
 
-    /// Returns the properties that the last update has sent, even if it failed. The handler of a custom resource gets them as
-    /// `OldResourceProperties`.
+    /// Returns the properties that the last update has sent, even if that update failed. The handler of a custom
+    /// resource gets them as `OldResourceProperties`.
     pub fn last_sent(&self) -> Node {
         let mut node = self.parsed_properties();
         if let Node::Map(properties) = &mut node {
@@ -115,16 +127,16 @@ impl ResourceState {
         node
     }
 
-    /// Sets the properties in stored form, and the notes about their secrets. `marked` is the properties as JSON, with a
-    /// numbered placeholder for each secret, as `SecretPlaceholders::substitute` returns them together with `placeholders`.
-    pub fn set_marked(&mut self, marked: &Value, placeholders: &SecretPlaceholders) {
-        self.set_properties(placeholders.stored(marked));
-        self.set_notes(placeholders.notes(marked));
+    /// Sets the properties in stored form, and the notes about their secrets. Both arguments come from
+    /// `SecretPlaceholders::substitute`: `with_placeholders` is the properties with a numbered placeholder for each
+    /// secret, and `placeholders` has the secrets.
+    pub fn set_marked(&mut self, with_placeholders: &Value, placeholders: &SecretPlaceholders) {
+        self.set_properties(placeholders.stored(with_placeholders));
+        self.set_notes(placeholders.notes(with_placeholders));
     }
 
-    /// *Respells* properties: gives them another stored form for the same value, such as a dynamic reference instead of plain text.
-    ///
-    /// The new forms are copied from `source` at the JSON `pointers`. `nonce` identifies the run, so that it can roll this back.
+    /// Respells the properties at the JSON `pointers`, by copying their forms from `source`. The pointers are recorded
+    /// with the `nonce` of the run, so that a rollback of that run finds them.
     pub(crate) fn respell(&mut self, source: &Node, pointers: &[String], nonce: &str) {
         let mut properties = self.parsed_properties();
         for pointer in pointers {
@@ -132,8 +144,10 @@ impl ResourceState {
                 old.clone_from(new);
             }
         }
-        let Ok((marked, placeholders)) = SecretPlaceholders::substitute(&properties) else { return };
-        self.set_marked(&marked, &placeholders);
+        let Ok((with_placeholders, placeholders)) = SecretPlaceholders::substitute(&properties) else {
+            return;
+        };
+        self.set_marked(&with_placeholders, &placeholders);
 
         let all_pointers = [self.respelled_by(nonce), pointers.to_vec()].concat();
         self.change_cdkd_metadata(|metadata| {
@@ -142,9 +156,11 @@ impl ResourceState {
         });
     }
 
-    /// Rolls back all that the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
+    /// Returns the state with the earlier form of each property that the run with this nonce has
+    /// [respelled](Self::respell). `earlier` is the state from before that run.
     ///
-    /// Returns `None` if the run has respelled nothing, or if the resource differs from `earlier` in some other way.
+    /// Returns `None` if the run has respelled nothing, if the resource was replaced, or if any other property differs
+    /// from `earlier`.
     pub(crate) fn with_respelling_undone(&self, earlier: &Self, nonce: &str) -> Option<Self> {
         let pointers = self.respelled_by(nonce);
         if pointers.is_empty() || !self.is_same_resource(earlier) {
@@ -153,6 +169,7 @@ impl ResourceState {
 
         let mut state = self.clone();
         state.respell(&earlier.parsed_properties(), &pointers, nonce);
+        // `respell` has listed the pointers as respelled once more, so the list from before the run is put back.
         state.change_cdkd_metadata(|metadata| {
             metadata.respelled.clone_from(&earlier.cdkd_metadata().respelled);
             metadata.respelled_by.clone_from(&earlier.cdkd_metadata().respelled_by);
@@ -160,12 +177,12 @@ impl ResourceState {
         (state.properties() == earlier.properties()).then_some(state)
     }
 
-    /// Like `with_respelling_undone`, but rolls back only the properties that are plain text in `earlier`, without
-    /// `***` or a dynamic reference. The others stay respelled, and the resource may differ from `earlier` in further
-    /// properties.
+    /// Like `with_respelling_undone`, but restores only the properties that are plain text in `earlier`. A property
+    /// that had `***` or a dynamic reference remains respelled. Other properties may differ from `earlier`.
     ///
-    /// A rollback begins with this, so that its calls send the earlier texts. A reference would be resolved again, and
-    /// its secret may have been rotated since.
+    /// A rollback begins with this method. For example, the run has respelled a plain password as a dynamic reference,
+    /// and the secret has been rotated since. The calls of the rollback must send the earlier password, but the
+    /// reference would resolve to the new password.
     ///
     /// Returns `None` if none of the respelled properties was plain text, or if the resource was replaced since
     /// `earlier`.

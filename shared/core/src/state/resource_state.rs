@@ -15,9 +15,11 @@
 //! | `is_replaced_by` | `is_same_resource` is false, or CloudFormation manages the resource and has given it another physical id |
 //! | `is_same` | `has_same_id` is true, the type is not expanded, and a parent that the id does not name is equal too |
 //!
-//! After a failed update, `note_failed_update` saves the properties that it has sent in `metadata.cdkd.attempted`. They stay until a
-//! later update succeeds (`clear_deviations`). If the handler of a custom resource has timed out (`note_unanswered_update`), they also
-//! outlast the rollback (`keep_unanswered_update`).
+//! A failed update may have changed some properties all the same. So `note_failed_update` saves the values that the
+//! update has sent in `metadata.cdkd.attempted`, and `clear_deviations` removes them when a later update succeeds.
+//!
+//! The handler of a custom resource is a special case. If it has timed out (`note_unanswered_update`), it may still
+//! apply the update after the rollback. So the attempted values then outlast the rollback (`keep_unanswered_update`).
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -37,7 +39,8 @@ use crate::schema::{changed, is_harmful_to_resend};
 use crate::secrets::pattern::Pattern;
 use crate::value::MASK;
 
-/// The key for a name from the template in [`ResourceState::former_names`]. The other keys are types, so it cannot collide.
+/// The key for a name from the template in [`ResourceState::former_names`]. The key for a generated name is a resource
+/// type, such as `AWS::S3::Bucket`, so the two cannot collide.
 pub const GIVEN_NAME: &str = "given";
 
 /// The entry of a record for one resource.
@@ -146,7 +149,8 @@ impl ResourceState {
 
     pub fn set_properties(&mut self, properties: Value) {
         self.properties = Some(properties);
-        // What another tool observed belonged to the old properties.
+        // The npm tool `cdkd` stores what it has read from AWS as `observedProperties`. That field describes the old
+        // properties, and cdkd does not keep it up to date.
         self.unknown.shift_remove("observedProperties");
     }
 
@@ -196,7 +200,7 @@ impl ResourceState {
         self.update_replace_policy.set(policy);
     }
 
-    /// Resource states before version 7 do not say how their resource was created.
+    /// Returns the API through which the resource was created. Records before version 7 do not say.
     pub const fn provisioned_by(&self) -> Option<&ProvisionedBy> {
         self.provisioned_by.get()
     }
@@ -215,7 +219,8 @@ impl ResourceState {
         self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NO_METADATA)
     }
 
-    /// Changes `metadata.cdkd`. An absent field is not added if it would be empty, because the record would then look changed.
+    /// Changes `metadata.cdkd`. If the state has no such field and `change` sets nothing, the field is not added.
+    /// Otherwise, clearing a flag that was never set would add `"cdkd": {}`, and the record would look changed.
     pub(crate) fn change_cdkd_metadata(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
         if let Some(cdkd) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
             return change(cdkd);
@@ -227,9 +232,12 @@ impl ResourceState {
         }
     }
 
-    /// If CloudFormation manages the resource, returns the name of the stack that cdkd has made for this one resource,
-    /// or the resource's [address](crate::references::unadopted::Address) `Stack#LogicalId` in an adopted stack. It
-    /// returns `None` for all other resources, and never names the cdkd stack to which the record belongs.
+    /// Returns the CloudFormation stack that manages the resource, or `None` if there is none. This is never the cdkd
+    /// stack to which the record belongs. The text has one of two forms:
+    ///
+    /// - The name of a stack that cdkd has made for this one resource.
+    /// - The [address](crate::references::unadopted::Address) `Stack#LogicalId`, if an adoption has left the resource
+    ///   in its former CloudFormation stack.
     pub fn stack(&self) -> Option<&str> {
         self.cdkd_metadata().stack.as_str()
     }
@@ -310,12 +318,14 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.found_values.set_map(found));
     }
 
-    /// Whether the properties in AWS may differ from the recorded ones.
+    /// Whether the properties in AWS may differ from the recorded ones: they have drifted, an update has failed, or the
+    /// resource may be only partly written.
     pub fn may_deviate(&self) -> bool {
         self.changed_by_hand().next().is_some() || self.attempted().next().is_some() || self.is_incomplete()
     }
 
-    /// Whether an attachment (such as a bucket policy) or an expanded resource may be only partly written.
+    /// Whether an attachment (such as a bucket policy) or an expanded resource may be only partly written. For example,
+    /// an `AWS::IAM::Policy` has reached only one of its two roles.
     pub fn is_incomplete(&self) -> bool {
         !self.cdkd_metadata().incomplete.is_absent()
     }
@@ -325,8 +335,8 @@ impl ResourceState {
         !self.cdkd_metadata().doubtful.is_absent()
     }
 
-    /// Returns the identifier for Cloud Control. For an expanded type, this is the identifier of the first part. It has none
-    /// while no part exists.
+    /// Returns the identifier for Cloud Control. If the state lists its parts, this is the identifier of the first
+    /// part, or `None` while no part exists. Otherwise it is the physical id.
     pub fn cloud_control_id(&self) -> Option<&PhysicalId> {
         if !self.lists_parts() {
             return Some(self.id());
@@ -357,9 +367,11 @@ impl ResourceState {
         model
     }
 
-    /// Returns the value that [`Self::model`] uses for a masked attribute, or `None` to leave it out. Earlier versions
-    /// of cdkd have masked even identifiers, by which AWS would find nothing. If the physical id matches the text, as
-    /// `app-prod` matches `app-***`, the id is used. Any other ARN stays as it is, with its mask.
+    /// Returns the value that [`Self::model`] uses for a masked attribute, or `None` to leave the attribute out.
+    ///
+    /// Earlier versions of cdkd have masked even identifiers. For example, a secret had the value `prod`, and the name
+    /// `app-prod` was recorded as `app-***`. AWS would find nothing under that name, so the physical id is used if it
+    /// matches the masked text. Otherwise, a masked ARN is returned with its mask, and any other text is left out.
     fn substitute_for_masked_attribute(&self, text: &str) -> Option<Value> {
         let is_partly_masked_id = text != MASK && Pattern::new(text).matches(self.id());
         if is_partly_masked_id {
@@ -404,15 +416,17 @@ impl ResourceState {
 
         let mut attempted_values: Map<String, Value> =
             self.attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
-        let changed = changed(self.type_name(), before, desired);
-        if changed.is_empty() && self.failed_call().is_some() {
-            // This call had the recorded properties as its goal, so it was only to roll back the earlier failed call.
-            // The values and the token of that call stay on record.
+        let changed_names = changed(self.type_name(), before, desired);
+        let is_rollback_of_failed_update = changed_names.is_empty() && self.failed_call().is_some();
+        if is_rollback_of_failed_update {
+            // For example, an update of `Timeout` from 3 to 30 has failed, and now the rollback to 3 has failed too.
+            // The rollback's goal equals the recorded properties, so it has nothing to add. The record keeps the value
+            // 30 and the token of the update.
             return;
         }
 
         // Leave out the properties that must not be sent twice, such as the snapshot from which a database is restored.
-        for name in changed {
+        for name in changed_names {
             if !is_harmful_to_resend(&schema, &name) {
                 let value = desired.get(&name).cloned().unwrap_or_default();
                 attempted_values.insert(name, value);
@@ -438,8 +452,11 @@ impl ResourceState {
         });
     }
 
-    /// Keeps the properties of a timed-out update across a rollback, because the handler may still apply them. The next deploy then
-    /// sends the rolled-back values again.
+    /// Copies the attempted properties of a timed-out update from `before_rollback` into this rolled-back state.
+    ///
+    /// For example, the handler of a custom resource times out on `Size: 2`, and the rollback sends `Size: 1`. The
+    /// first invocation may still be running, and may set the size to 2 afterwards. So `Size` remains an attempted
+    /// property, and the next deploy sends it again.
     pub(crate) fn keep_unanswered_update(&mut self, before_rollback: &ResourceState) {
         let Some(attempted) = before_rollback.cdkd_metadata().attempted.get() else { return };
         // A handler that has answered has ended its work, so nothing needs to be kept.
@@ -452,12 +469,16 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.attempted.set(Some(kept)));
     }
 
-    /// Returns the state without the properties that [`Self::keep_unanswered_update`] has kept, or `None` if there are none. The plan
-    /// of a rollback compares with this state, because the handler may still be at work, and leaves these properties to the next deploy.
+    /// Returns the state without the attempted properties that [`Self::keep_unanswered_update`] has kept, or `None` if
+    /// there are none.
+    ///
+    /// The plan of a rollback compares with the returned state, and so does not send these properties again. The
+    /// handler may still be at work, so they are left to the next deploy.
     pub(crate) fn without_unanswered_update(&self) -> Option<Self> {
         // Only `keep_unanswered_update` leaves attempted properties without a client token. With a token, they belong
         // to an update that has yet to be rolled back.
-        if self.attempted().next().is_none() || self.failed_call().is_some() {
+        let has_kept_properties = self.attempted().next().is_some() && self.failed_call().is_none();
+        if !has_kept_properties {
             return None;
         }
 
@@ -497,8 +518,9 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.doubtful.set(is_doubtful.then_some(true)));
     }
 
-    /// If several resource states share an attachment (such as a bucket policy) or the stage of an API, the one with
-    /// the highest rank has written it last. A state without a rank has 0.
+    /// Returns the rank, which orders resources that write to the same thing in AWS. For example, two
+    /// `AWS::S3::BucketPolicy` resources name the same bucket, or two API deployments the same stage. The resource with
+    /// the highest rank has written last, so AWS has its value. A state without a rank has 0.
     pub fn rank(&self) -> u64 {
         self.cdkd_metadata().rank.get().copied().unwrap_or(0)
     }
@@ -507,7 +529,8 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.rank.set((rank > 0).then_some(rank)));
     }
 
-    /// Returns the name of a resource whose template gives none.
+    /// Returns the generated name of a resource, such as the attribute `BucketName` of a bucket whose template sets no
+    /// name. Returns `None` if the template sets the name.
     pub fn generated_name(&self) -> Option<String> {
         let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
         let is_named_by_template = !self.properties()[&property].is_null();
@@ -517,8 +540,10 @@ impl ResourceState {
         json::scalar(self.stored_attributes()?.get(&property)?)
     }
 
-    /// Returns the name to remember if somebody has deleted the resource by hand: `{type: name}` for a generated name, or the name
-    /// from the template under the key [`GIVEN_NAME`].
+    /// Returns the name that the next deploy can reuse if somebody has deleted the resource by hand.
+    ///
+    /// A generated name is returned as `{type: name}`. A name from the template is returned under the key
+    /// [`GIVEN_NAME`], but only if the name is also the physical id.
     pub fn former_names(&self) -> Option<Value> {
         if let Some(name) = self.generated_name() {
             return Some(json!({ self.type_name(): name }));
@@ -610,7 +635,8 @@ impl ResourceState {
         }
     }
 
-    /// Whether the resource, or its part with this identifier, may differ from the recorded properties.
+    /// Whether the part with this identifier may differ from the recorded properties. Drift counts for every part. If
+    /// the state lists no parts, `identifier` is ignored, and the whole resource is judged.
     pub fn is_stale(&self, identifier: &PhysicalId) -> bool {
         if !self.lists_parts() {
             return self.may_deviate();
@@ -621,7 +647,8 @@ impl ResourceState {
     }
 
     /// Whether two resource states of one logical id are versions of the same resource, with no replacement between
-    /// them. An expanded resource stays the same when its name, and with it its physical id, changes.
+    /// them. The physical ids of an expanded type are not compared. For example, renaming an `AWS::IAM::Policy` changes
+    /// its physical id, but is no replacement.
     pub fn is_same_resource(&self, other: &ResourceState) -> bool {
         if self.type_name() != other.type_name() || self.generation() != other.generation() {
             return false;
@@ -659,7 +686,8 @@ pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
     parent_missing_from_id(one) == parent_missing_from_id(other)
 }
 
-/// Returns the parent of a resource if its identifier lacks it, such as the group of a schedule.
+/// Returns the parent of a resource if its identifier lacks it. For example, the id of a schedule is only its name, so
+/// two schedules in different groups can have the same id.
 fn parent_missing_from_id(state: &ResourceState) -> Option<String> {
     facts(state.type_name()).hidden_scope(state.properties())
 }
