@@ -35,8 +35,8 @@ pub struct Secret {
     pub account: Option<String>,
     /// The region in which the secret is read, if it is not the region of the stack.
     pub region: Option<String>,
-    /// The attribute from which a secret that AWS has generated is read (requirement S16). It is `None` for a secret
-    /// that is read through its dynamic reference.
+    /// Where to read a generated secret, such as the `SecretAccessKey` of an `AWS::IAM::AccessKey` (requirement S16).
+    /// It is `None` for a secret that is read through its dynamic reference.
     pub minted: Option<GeneratedSecret>,
 }
 
@@ -61,9 +61,10 @@ impl Secret {
         Self { token: token.into(), ..Self::default() }
     }
 
-    /// Returns a name for journals, which is unique among the secrets of a stack. It consists of the dynamic
-    /// reference, or the attribute of a generated secret, and the account and region if they differ from
-    /// those of the stack.
+    /// Returns a name for journals, which is unique among the secrets of a stack.
+    ///
+    /// The name begins with the dynamic reference. For a generated secret, it begins with the type, the identifier and
+    /// the attribute of the resource instead. `account` and `region` follow if they are set.
     pub fn name(&self) -> String {
         let mut name = match &self.minted {
             Some(GeneratedSecret { type_name, identifier, attribute }) => {
@@ -78,8 +79,10 @@ impl Secret {
         name
     }
 
-    /// Says where the secret is read when its reference is passed to a stack in another account or region. An account
-    /// or a region that the secret has already is kept.
+    /// Sets the account and the region in which the secret is read, unless they are set already.
+    ///
+    /// For example, a stack in `eu-west-1` has a dynamic reference as an output, and a stack in `us-east-1` reads that
+    /// output. The secret must still be read in `eu-west-1`.
     #[must_use]
     pub fn located_in(mut self, account: Option<&str>, region: &str) -> Self {
         if self.account.is_none() {
@@ -96,12 +99,13 @@ pub enum Reason {
     /// The value belongs to a resource that this run creates or replaces. `attribute` is `None` for the id of
     /// the resource.
     Pending { address: ResourceAddress, attribute: Option<String> },
-    /// The value is an attribute of a resource that this run updates, and the update may change it.
+    /// The value is an attribute of a resource that this run updates, and the update may change the attribute. For
+    /// example, the handler of a custom resource may return other `Data`.
     MayChange { address: ResourceAddress, attribute: String },
-    /// The value is a dynamic reference to `ssm`. Whether it is a secret depends on the type of the SSM
-    /// parameter, which has to be looked up (requirement S3).
+    /// The value is a dynamic reference such as `{{resolve:ssm:/app/size}}`, whose text is `token`. It is a secret if
+    /// the SSM parameter is a `SecureString`, and the type has yet to be looked up (requirement S3).
     Parameter { token: String },
-    /// The value is that of an SSM parameter which an earlier stack of the run may still write.
+    /// The value comes from the SSM parameter `name`, which an earlier stack of the run may still write.
     Unwritten { name: String },
     /// Another reason, in words that can follow "it is", such as "known after the deploy".
     Other(String),
@@ -132,7 +136,8 @@ pub enum Piece {
     Unknown(Reason),
 }
 
-/// A string that consists of pieces. Adjacent plain pieces are merged.
+/// A string that consists of pieces. Adjacent plain pieces are merged, and the empty string has no piece. So a string
+/// without secrets and unknown parts has at most one piece.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Text(Vec<Piece>);
 
@@ -175,8 +180,8 @@ impl Text {
         }
     }
 
-    /// Splits the text at each delimiter in its plain pieces. A secret is never split, because its plaintext is not known
-    /// here.
+    /// Splits the text at each delimiter in its plain pieces. A secret is never split, because its plaintext is not
+    /// known here.
     pub fn split(&self, delimiter: &str) -> Vec<Self> {
         let mut parts = Vec::new();
         let mut current_part = Self::default();
@@ -197,7 +202,7 @@ impl Text {
         parts
     }
 
-    /// Removes white space at both ends, as far as they are plain.
+    /// Removes white space at the beginning and the end. An end that is a secret or unknown piece stays as it is.
     #[must_use]
     pub fn trimmed(&self) -> Self {
         let last_index = self.0.len().saturating_sub(1);
@@ -366,8 +371,8 @@ impl Node {
         }
     }
 
-    /// Returns how many levels the document form has ([`Node::to_document`]). A value that is neither a list
-    /// nor a map has none.
+    /// Returns how deeply lists and maps are nested: 0 for a string, and 2 for `{"Tags": []}`. A map that
+    /// [`Node::to_document`] wraps in `{"$map": …}` counts as two levels.
     pub fn depth(&self) -> usize {
         match self {
             Node::List(items) => 1 + items.iter().map(Node::depth).max().unwrap_or(0),
@@ -391,8 +396,8 @@ impl Node {
         }
     }
 
-    /// Returns the stored form with the reason in parentheses in the place of each unknown part. Plans show
-    /// and compare it.
+    /// Returns the stored form, in which each unknown part is a text such as ``(known after `Queue.Arn`)``. Plans show
+    /// and compare this preview.
     pub fn preview(&self) -> Value {
         self.stored_with(&Reason::mark)
     }
@@ -421,13 +426,15 @@ impl Node {
     }
 
     /// Returns the stored form with `_` in the place of each unknown part, for a caller that searches the value for
-    /// whole names. `_` may be part of a name. So `my-bucket` followed by an unknown suffix becomes `my-bucket_`, and
-    /// does not count as the name `my-bucket`.
+    /// whole names.
+    ///
+    /// For example, `my-bucket` followed by an unknown suffix is not the name `my-bucket`. In a preview, the `(` after
+    /// `my-bucket` would look like the end of the name. In `my-bucket_`, the name goes on.
     pub fn with_underscores_for_unknowns(&self) -> Value {
         self.stored_with(&|_| "_".to_owned())
     }
 
-    /// Returns the stored form with the text that `text_for_unknown` returns in the place of each unknown part.
+    /// Returns the stored form. Each unknown part is replaced by the result of `text_for_unknown`.
     fn stored_with(&self, text_for_unknown: &dyn Fn(&Reason) -> String) -> Value {
         match self {
             Node::Text(text) => {
@@ -512,7 +519,8 @@ impl<'de> Deserialize<'de> for Node {
     }
 }
 
-/// Whether the document form wraps a map in `{"$map": …}`, because a key could be mistaken for that of a special object.
+/// Whether the document form wraps a map in `{"$map": …}`, because a key could be mistaken for that of a special
+/// object.
 fn needs_map_wrapper(map: &IndexMap<String, Node>) -> bool {
     map.keys().any(|key| key.starts_with('$'))
 }
@@ -655,6 +663,7 @@ pub fn strictly_equal(left: &Value, right: &Value) -> bool {
 }
 
 fn numbers_equal(left: &Number, right: &Number) -> bool {
+    // A `Number` keeps its digits as they were written, so `==` is false for `1` and `1.0`.
     if left == right {
         return true;
     }

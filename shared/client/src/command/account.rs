@@ -1,7 +1,11 @@
 //! Signs in to AWS for a command, and prints the account and the region in which the command works.
 //!
-//! Most commands begin with [`connect`]. It applies `--profile`, `--role-arn` and `--region`, and explains a failed sign-in in terms of the
-//! user's profile files.
+//! Most commands begin with [`connect`]. It applies `--profile` and `--role-arn`, and explains a failed sign-in in
+//! terms of the user's profile files.
+//!
+//! A command has two regions. cdkd is installed in `client.region`, which comes from the environment or the profile.
+//! `config.region` is the value of `--region`, and says where the stacks are. Only if neither the environment nor the
+//! profile names a region, the command looks for cdkd in the region of the stacks.
 
 use aws_config::Region;
 use aws_config::sts::AssumeRoleProvider;
@@ -12,12 +16,12 @@ use cdkd_core::Code;
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 
-/// Connects with the profile of the command, or else with the credentials of the environment.
+/// Signs in with the profile of the command, or else with the credentials of the environment, and prints the account.
 pub async fn connect(config: &Config, terminal: &Terminal) -> Result<Client> {
     connect_in(config.region.as_deref(), config, terminal).await
 }
 
-/// Like [`connect`], but looks for cdkd in `region` if the environment names no region.
+/// Like [`connect`], but looks for cdkd in `region` if neither the environment nor the profile names a region.
 pub async fn connect_in(region: Option<&str>, config: &Config, terminal: &Terminal) -> Result<Client> {
     let client = sign_in(region, config).await?;
     announce(&client, config, terminal);
@@ -41,12 +45,14 @@ pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
         && sdk_config.region().is_none()
     {
         sdk_config = sdk_config.into_builder().region(Region::new(region.to_owned())).build();
-        // If the next command would not get this region from a variable or from `cdk.json`, it would not find cdkd.
-        // The commands in hints read `fallback_region`, and then name the region themselves.
+        // For example, the user has passed `--region`, and has no `AWS_REGION`. A command that a hint suggests would
+        // then have no region in which to find cdkd. So `screen/account_flags.rs` adds `fallback_region` to it.
         if config.is_only_for_this_command("region") {
             config.fallback_region.get_or_init(|| region.to_owned());
         }
     }
+
+    // The call to STS needs a region. Without one, the role is skipped, and `Client::from_config` fails below.
     if let Some(role) = config.role_arn.as_ref()
         && sdk_config.region().is_some()
     {
@@ -59,15 +65,16 @@ pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
             .credentials_provider(SharedCredentialsProvider::new(role_credentials))
             .build();
     }
-    let client = Box::pin(Client::from_config(&sdk_config)).await.map_err(with_unreadable_lines);
+    let client = Box::pin(Client::from_config(&sdk_config)).await.map_err(with_profile_problems);
     client.map_err(|error| match &config.profile {
         Some(name) => with_profile_name(error, name),
         None => error,
     })
 }
 
-/// Adds the unreadable lines of the profile files to an error about credentials, because those lines may hold the missing setting.
-fn with_unreadable_lines(error: Error) -> Error {
+/// Adds the problems of the profile files, such as `~/.aws/config`, to an error about credentials. A line that cannot
+/// be read, or whose value is in quotes, may be the very setting that is missing. Any other error is returned as it is.
+fn with_profile_problems(error: Error) -> Error {
     let mut profile_problems = [profile_warnings(), quoted_profile_settings()].concat();
     profile_problems.retain(|problem| !error.message.contains(problem));
     if profile_problems.is_empty() || !error.is(Code::NoCredentials) {
@@ -86,7 +93,8 @@ pub fn warn_of_profiles(config: &Config, terminal: &Terminal) {
     }
 }
 
-/// Prints the account, the region and the profile, unless `--quiet` is given.
+/// Prints the account, the region and the profile, and the region of the stacks if it is another one. Warnings about
+/// the profile files come first. With `--quiet`, nothing is printed.
 pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
     warn_of_profiles(config, terminal);
     if !config.quiet {
@@ -100,7 +108,8 @@ pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
     }
 }
 
-/// Names the chosen profile in an error about credentials, because credentials in the environment would not fix that error.
+/// Names the chosen profile in an error about credentials. With a profile, `AWS_ACCESS_KEY_ID` is not used. So the user
+/// has to learn that there is a profile, which may come from `cdk.json` and not from the command line.
 fn with_profile_name(error: Error, name: &str) -> Error {
     if !error.is(Code::NoCredentials) {
         return error;

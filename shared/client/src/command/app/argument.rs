@@ -1,7 +1,8 @@
-//! Decides whether the first positional argument of a command is the path of an app or cloud assembly, or the name of a stack.
+//! Decides whether the first positional argument of a command is the path of an app or cloud assembly, or the name of a
+//! stack.
 //!
-//! In `deploy ../shop Api`, `../shop` is the app. In `deploy Api Web`, both words are stacks. `config` needs the answer before a command
-//! runs, because the app determines which `cdk.json` applies.
+//! In `deploy ../shop Api`, `../shop` is the app. In `deploy Api Web`, both words are stacks. `config` needs the answer
+//! before a command runs, because the app determines which `cdk.json` applies.
 
 use std::path::{Path, PathBuf};
 
@@ -21,12 +22,12 @@ use crate::screen::terminal::Terminal;
 
 /// The positional arguments of a command. The variant says whether the first one may be the path of an app.
 pub enum Names<'n> {
-    /// The command needs an app, and the first argument may be its path.
+    /// The command needs an app, as `deploy` does. The first argument may be the path of the app.
     AppOrStacks(&'n [String]),
-    /// The command works on deployed stacks and needs no app. The first argument may be an app only if some argument
-    /// is not a valid stack name, or if there are several and `--app`, `--context` or `--output` is set.
+    /// The command works on deployed stacks and needs no app, as `release` does. The first argument may be an app only
+    /// if the command line suggests an app (see `may_begin_with_app`).
     Deployed(&'n [String]),
-    /// No argument can be an app.
+    /// No argument can be an app, as for `scrub`.
     OnlyStacks(&'n [String]),
 }
 
@@ -59,39 +60,44 @@ fn may_begin_with_app(names: &Names<'_>, config: &Config) -> bool {
         Names::AppOrStacks(_) => true,
         Names::OnlyStacks(_) => false,
         Names::Deployed(words) => {
-            // `--app`, `--context` and `--output` suggest an app. Even so, a single valid stack name is read as a stack.
+            // `--app`, `--context` and `--output` suggest an app, so `shop` may be a folder in
+            // `release shop Api --context stage=dev`. A single word, as in `release Api`, is still taken for a stack.
             let has_app_options = config.app_options != AppOptions::default();
             if has_app_options && words.len() > 1 {
                 return true;
             }
+            // A word such as `../shop` or `Dev/*` is not the name of a deployed stack, and so suggests an app too.
             words.iter().any(|word| word.parse::<StackName>().is_err())
         }
     }
 }
 
-/// Whether a word is the path of an app or assembly. If it names both the folder of another app and a stack of the
-/// current app, the stack wins. The folder of an assembly wins over a stack.
+/// Whether a word is the path of an app or assembly. Fails if the word is the path of a plain template.
+///
+/// A word such as `Api` can be a folder and also a stack of the current app. If the folder has another app, the word
+/// means the stack. If the folder is an assembly, the word means the folder.
 fn is_path_of_app(word: &str, config: &Config) -> Result<bool> {
     let path = Path::new(word);
     refuse_template(path)?;
 
     let has_current_app = is_app(Path::new(".")) || config.app_options.app.is_some();
+    // A word with a dot or a slash, such as `./Api`, means the app or assembly at that path if there is one.
     let may_be_stack = has_current_app && !word.contains(['.', '/']);
     if !may_be_stack {
         return Ok(is_app(path) || is_assembly(path));
     }
 
-    // From here on, a word such as `Api` may be a stack of the current app as well as a folder.
     if is_app(path) {
-        return Ok(!is_stack_of_this_app(word, config)?);
+        return Ok(!is_stack_of_current_app(word, config)?);
     }
 
-    // Web apps and browser extensions have a `manifest.json` too, so the content has to be checked.
+    // The stack `Web` may have a folder `Web` with a web app, which has a `manifest.json` too. Only the manifest of a
+    // cloud assembly has `artifacts`.
     Ok(read_json(&path.join("manifest.json")).is_ok_and(|manifest| manifest["artifacts"].is_object()))
 }
 
 /// Whether the app in the current folder has a stack of this name. This has to run the app.
-fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
+fn is_stack_of_current_app(name: &str, config: &Config) -> Result<bool> {
     let stacks = list_current_app(config).map_err(|error| {
         error.hint(format!(
             "`{name}` is also a folder with another CDK app, so cdkd first checks whether the current app has a stack of that \
@@ -102,8 +108,10 @@ fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
 }
 
 fn list_current_app(config: &Config) -> Result<Assembly> {
-    let mut app = App::find(None, &[], &config.app_options)?;
-    app.list(None, config, &Terminal::new(config))?;
+    // Without a path, `find` takes the current folder. The command has not signed in yet, so there is no client.
+    let (no_path, no_client) = (None, None);
+    let mut app = App::find(no_path, &[], &config.app_options)?;
+    app.list(no_client, config, &Terminal::new(config))?;
     app.all_stacks()
 }
 

@@ -1,4 +1,5 @@
-//! Finds the CDK app or the cloud assembly that a command works on, reads its `cdk.json`, and runs the app to synthesize it.
+//! Finds the CDK app or the cloud assembly that a command works on, reads its `cdk.json`, and runs the app to
+//! synthesize it.
 //!
 //! What is done with the assembly belongs to each command. Start with `App` in this file.
 
@@ -58,7 +59,8 @@ pub struct AppOptions {
     pub output: Option<PathBuf>,
 }
 
-/// A CDK app or an already synthesized cloud assembly, with the names and patterns of the stacks that the user has selected.
+/// A CDK app or an already synthesized cloud assembly, with the names and patterns of the stacks that the user has
+/// selected.
 #[derive(Clone, Debug)]
 pub struct App {
     /// The cloud assembly: a folder, or a zip.
@@ -67,16 +69,20 @@ pub struct App {
     /// is.
     pub source: Option<PathBuf>,
     pub settings: Settings,
+    /// The names and patterns of the selected stacks, such as `Api` or `Dev/*`.
     pub stacks: Vec<String>,
     /// Whether `stacks` lists all stacks of a [stage], because the user gave the stage's assembly and no stack.
     pub is_whole_stage: bool,
-    /// The same folder as `assembly`, but as the app sees it: relative to `source`, or absolute. It is `None` if
-    /// there is no app to run, or if `list` has replaced a relative folder by a temporary one. To get the path that
-    /// is passed to the app, use `outdir`, which covers these cases too.
+    /// The same folder as `assembly`, but as the app sees it: relative to `source`, or absolute. For `deploy ../shop`,
+    /// `assembly` is `../shop/cdk.out`, and `output` is `cdk.out`.
+    ///
+    /// It is `None` if there is no app to run, or if `list` has replaced a relative folder by a temporary folder.
+    /// `outdir` returns the path for the app in all cases.
     pub output: Option<PathBuf>,
     options: AppOptions,
     /// Whether `settings` come from the `cdk.json` of this very app. It is false for an assembly whose app was not
-    /// found, and for a command given with `--app`. The `appName` in the settings may then be that of another app.
+    /// found, and after `--app 'node other.js'`. The settings are then read from a `cdk.json` that may describe
+    /// another app, so its `appName` must not be used.
     has_own_settings: bool,
     /// The temporary folder that holds the assembly if the app was only [listed](Self::list).
     temporary: Option<Arc<TempDir>>,
@@ -115,7 +121,7 @@ impl App {
 
     /// Describes an assembly that exists already, with the settings of its app if that can be found.
     fn from_assembly(assembly: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
-        // The assembly of a stage stands for the outermost assembly, with the stage's stacks selected.
+        // The assembly of a stage, such as `cdk.out/assembly-Dev`, means `cdk.out` with the stage's stacks selected.
         let stage = Stage::from_folder(&assembly);
         let is_whole_stage = stage.is_some() && stacks.is_empty();
         let (assembly, stacks) = match stage {
@@ -161,11 +167,11 @@ impl App {
             });
         }
 
-        // Both are the same folder: `assembly` as seen from the current folder, and `output` as seen from the folder of the app.
+        // `assembly` is the path from the current folder, and `output` is the path from the folder of the app.
+        // `--output` is relative to the current folder, so an app in another folder gets it as an absolute path. The
+        // setting `output` is relative to the folder of the app.
         let (assembly, output) = match options.output.clone() {
-            Some(output_flag) if canonicalize(&source).ok() == canonicalize(".").ok() => {
-                (output_flag.clone(), output_flag)
-            }
+            Some(output_flag) if is_current_folder(&source) => (output_flag.clone(), output_flag),
             Some(output_flag) => {
                 (output_flag.clone(), absolute(&output_flag).map_err(|error| unusable(&output_flag, &error))?)
             }
@@ -195,7 +201,8 @@ impl App {
 
     /// Returns the commit that is checked out where the app is, if Git tracks its `cdk.json`.
     pub fn commit(&self) -> Option<String> {
-        // The second revision only makes the command fail if the commit has no `cdk.json` here.
+        // Git prints one hash for each argument. `HEAD:./cdk.json` is there only to make Git fail if the commit does
+        // not contain the app's `cdk.json`.
         let git_output = std::process::Command::new("git")
             .args(["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])
             .current_dir(Path::new(".").join(&self.settings.folder))
@@ -216,8 +223,9 @@ impl App {
         Ok(uses_cdk_bootstrap_assets(None, cdk_json.as_deref())?)
     }
 
-    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing. Afterwards,
-    /// `self.assembly` usually points to a temporary folder, from which [`Self::all_stacks`] reads the stacks.
+    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing.
+    /// Afterwards, `self.assembly` usually points to a temporary folder, from which [`Self::all_stacks`] reads the
+    /// stacks.
     pub fn list(&mut self, client: Option<&Client>, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.with_progress_on_stderr().note(&format!("synthesizing {}", source.display()));
@@ -229,9 +237,10 @@ impl App {
         self.use_temporary_folder()?;
         let listing_result = self.run_listing(client, config);
 
-        // An app with a hard-coded `outdir` ignores the temporary folder. The listing then fails, and the usual
-        // folder has a new manifest. Such an app runs again with its usual folder.
-        if listing_result.is_err() && with_usual_folder.synthesized_at() != last_synthesis {
+        // An app with `new App({ outdir: 'cdk.out' })` ignores the temporary folder. The listing then fails, and the
+        // usual folder has a new manifest. Such an app runs again with its usual folder.
+        let has_written_usual_folder = || with_usual_folder.synthesized_at() != last_synthesis;
+        if listing_result.is_err() && has_written_usual_folder() {
             *self = with_usual_folder;
             assembly_lock::remove_stale(&self.assembly);
             return self.run_listing(client, config);
@@ -245,9 +254,8 @@ impl App {
         self.assembly = folder.path().join(DEFAULT_OUTPUT);
         self.temporary = Some(Arc::new(folder));
 
-        // An app may change its working directory, and then works only with an absolute output folder. So if the
-        // usual folder is absolute, the temporary one is too. Otherwise `None` makes `outdir` compute a relative
-        // path.
+        // An app that calls `process.chdir` needs an absolute output folder. So if the usual folder is absolute, the
+        // temporary folder is absolute too. Otherwise `None` makes `outdir` compute a relative path.
         let was_absolute = self.output.as_deref().is_some_and(Path::is_absolute);
         self.output = if was_absolute { Some(self.assembly.clone()) } else { None };
         Ok(())
@@ -257,8 +265,10 @@ impl App {
         Runner { app: self, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
     }
 
-    /// Returns the `outdir` that the app is given. An app may write it into a file or append it to another path, so it is spelled as the
-    /// CDK CLI would spell it. For the same reason, a temporary folder is given as a relative path.
+    /// Returns the output folder as the app gets it in `CDK_OUTDIR`.
+    ///
+    /// An app may depend on the spelling, for example if it calls `path.join(__dirname, app.outdir)`. So the path is
+    /// relative wherever the CDK CLI would pass a relative path, even if it leads to a temporary folder.
     pub fn outdir(&self) -> PathBuf {
         if let Some(output) = &self.output {
             return output.clone();
@@ -289,7 +299,11 @@ impl App {
         arguments.extend(self.stacks.iter().map(String::as_str));
         arguments.extend(config.quiet.then_some("--quiet"));
         arguments.extend(config.json.then_some("--json"));
-        relay::run(cli::command(self, &arguments, None, config)?, Relayed::Errors, Route::for_command(config))
+
+        // The CLI runs the app's own command, and prints the templates to the standard output, which is not relayed.
+        let other_app_command = None;
+        let cdk_synth = cli::command(self, &arguments, other_app_command, config)?;
+        relay::run(cdk_synth, Relayed::Errors, Route::for_command(config))
     }
 
     /// Returns the content of the assembly if it is a zip, and `None` if it is a folder. Fails for a zip that cdkd's
@@ -299,6 +313,7 @@ impl App {
             return Ok(None);
         }
         let zip = std::fs::read(&self.assembly).map_err(|error| unusable(&self.assembly, &error))?;
+        // The zip is opened here only for its errors.
         ZipBytes::new(&zip)?;
         Ok(Some(zip))
     }
@@ -310,7 +325,8 @@ impl App {
         self.stacks_in(zip.as_ref())
     }
 
-    /// Splits a request that includes other accounts into one run for each account. `zip` is the result of [`Self::zip`].
+    /// Splits a request that includes other accounts into one run for each account. `zip` is the result of
+    /// [`Self::zip`].
     pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Option<Accounts> {
         // Errors in the assembly are ignored here, because the run reports them.
         self.inspect(zip, |assembly, documents| split(assembly, request, documents)).ok()?
@@ -373,6 +389,10 @@ pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result
         manifests.push((folder, manifest));
     }
     Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)
+}
+
+fn is_current_folder(folder: &Path) -> bool {
+    canonicalize(folder).ok() == canonicalize(".").ok()
 }
 
 /// Returns the relative path from one folder to another. On Windows, there is none between drives.

@@ -3,6 +3,9 @@
 //! Each argument is called a *word* here. A word is first compared with construct paths (`display_name`), such as
 //! `Dev/Api`, as the CDK CLI does. Only if that finds nothing is it compared with the names that the stacks have in
 //! AWS, such as `Dev-Api`.
+//!
+//! There are two sets of rules. This file follows the CDK CLI, which also has lists such as `{Api,Web}` and exclusions.
+//! The Lambda functions of a deploy use `find_stacks` and `glob_matches`, which know only `*`, `**` and `?`.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +19,8 @@ use globset::{GlobBuilder, GlobMatcher};
 /// Indices in [`Assembly::stacks`].
 pub type Indices = BTreeSet<usize>;
 
-/// What a pattern with wildcards is compared with. A word without wildcards may be a stack name in either case.
+/// What a word with wildcards, such as `Dev-*`, is compared with. A word without wildcards, such as `Dev-Api`, is
+/// compared with stack names under both variants.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Wildcards {
     /// Only construct paths, as in the CDK CLI, so `*` does not select stacks inside stages.
@@ -47,7 +51,7 @@ pub fn is_in_account(stack: &AssemblyStack, account: &str) -> bool {
 
 /// Returns the stacks that are in no stage, which are those in the root folder of the assembly.
 pub fn top_level(assembly: &Assembly) -> Indices {
-    indices(assembly, |stack| stack.folder.is_empty())
+    indices_where(assembly, |stack| stack.folder.is_empty())
 }
 
 /// Returns the stacks with these indices.
@@ -55,7 +59,7 @@ pub fn stacks_at<'a>(assembly: &'a Assembly, indices: &Indices) -> impl Iterator
     indices.iter().filter_map(|index| assembly.stacks.get(*index))
 }
 
-fn indices(assembly: &Assembly, is_selected: impl Fn(&AssemblyStack) -> bool) -> Indices {
+fn indices_where(assembly: &Assembly, is_selected: impl Fn(&AssemblyStack) -> bool) -> Indices {
     assembly
         .stacks
         .iter()
@@ -78,23 +82,21 @@ pub fn glob(word: &str) -> Option<GlobMatcher> {
     Some(glob.compile_matcher())
 }
 
-/// Whether the text after a `{` has a comma before its `}`.
+/// Whether the text after a `{` has a comma before its `}`. That is true for `{Api,Web}`, and false for `{Api}`.
 fn begins_with_list_items(after_brace: &str) -> bool {
     after_brace.split_once('}').is_some_and(|(items, _)| items.contains(','))
 }
 
-/// Returns the stacks that one word matches.
-///
-/// `glob_matches` and `find_stacks` have the simpler rules of the deploy in AWS, whose only wildcards are `*`, `**` and `?`. `find_stacks`
-/// compares the word with stack names, construct paths and artifact ids.
-fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
+/// Returns the stacks that one word matches: by construct path, or else by stack name or artifact id.
+fn stacks_of_word(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
     let by_path = match glob(word) {
-        Some(matcher) => indices(assembly, |stack| matcher.is_match(&stack.artifact.display_name)),
-        None => indices(assembly, |stack| glob_matches(word, &stack.artifact.display_name)),
+        Some(matcher) => indices_where(assembly, |stack| matcher.is_match(&stack.artifact.display_name)),
+        // `glob` refuses a word such as `Api.v2`. The simpler rules take its unusual characters literally.
+        None => indices_where(assembly, |stack| glob_matches(word, &stack.artifact.display_name)),
     };
 
     let may_be_name = wildcards == Wildcards::AlsoNames || !is_pattern(word);
-    // As a path, `*` would miss the stacks inside stages.
+    // As a path, `*` matches `Api` but not `Dev/Api`. As a name, it matches both.
     let needs_names = by_path.is_empty() || word == "*";
     if may_be_name && needs_names {
         return find_stacks(assembly, word).into_iter().collect();
@@ -104,6 +106,8 @@ fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
 
 /// Returns the stacks that the words select. If there are no words, or only exclusions, the selection starts from all
 /// stacks. If any word is an exclusion, `wildcards` is ignored and all patterns are compared only with paths.
+///
+/// A word that matches no stack is listed in `Matches::unknown`. Only a malformed exclusion is an error.
 pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Matches> {
     let (exclusions, inclusions): (Vec<_>, Vec<_>) = words.iter().partition(|word| is_exclusion(word));
     let wildcards = if exclusions.is_empty() { wildcards } else { Wildcards::OnlyPaths };
@@ -113,7 +117,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
         found.stacks.extend(0..assembly.stacks.len());
     }
     for word in inclusions {
-        let stacks = find(assembly, word, wildcards);
+        let stacks = stacks_of_word(assembly, word, wildcards);
         if stacks.is_empty() {
             found.unknown.push(word.clone());
         }
@@ -121,9 +125,11 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
     }
 
     for exclusion in exclusions {
-        // An exclusion that cannot be parsed is an error, because ignoring it would select the stacks that it should protect.
+        // For example, `!(Canary|Beta)` has syntax that is not supported. If it excluded nothing, the command would
+        // select the very stacks that the user wants to protect.
         let word = &exclusion[1..];
-        if glob(word).is_none() && find(assembly, word, wildcards).is_empty() {
+        let is_not_understood = glob(word).is_none() && stacks_of_word(assembly, word, wildcards).is_empty();
+        if is_not_understood {
             return Err(Error::with_code(
                 Code::InvalidInput,
                 format!("`{exclusion}` is not a valid pattern for excluding stacks"),
@@ -132,7 +138,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
         }
         // For CDK, `Web/**` also matches `Web` itself.
         for word in [word, word.trim_end_matches("/**")] {
-            found.stacks = &found.stacks - &find(assembly, word, wildcards);
+            found.stacks = &found.stacks - &stacks_of_word(assembly, word, wildcards);
         }
     }
     Ok(found)
@@ -147,8 +153,10 @@ pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Re
     }
 }
 
-/// Translates the words into the list `stacks` for the input of a deploy. The deploy has simpler rules for patterns, so a word is passed on
-/// only if both rules select the same stacks. Any other word is replaced by the names of its stacks.
+/// Translates the words into the list `stacks` for the input of a deploy.
+///
+/// A word such as `Api` is passed on, because the simpler rules of the deploy select the same stacks for it. A word
+/// such as `{Api,Web}`, for which they do not, is replaced by the names of its stacks.
 pub fn stacks_for_deploy_input(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
     if words.iter().any(|word| is_exclusion(word)) {
         return names_after_exclusions(assembly, words, account);
@@ -156,7 +164,7 @@ pub fn stacks_for_deploy_input(assembly: &Assembly, words: &[String], account: &
 
     let mut names = Vec::new();
     for word in words {
-        let matched = find(assembly, word, Wildcards::AlsoNames);
+        let matched = stacks_of_word(assembly, word, Wildcards::AlsoNames);
         let matched_by_deploy = find_stacks(assembly, word);
         if matched.iter().eq(&matched_by_deploy) {
             names.push(word.clone());
@@ -167,10 +175,11 @@ pub fn stacks_for_deploy_input(assembly: &Assembly, words: &[String], account: &
     Ok(names)
 }
 
-/// Returns the names of the stacks that the words select. The deploy knows no exclusions, so none of the words can be passed on.
+/// Returns the names of the stacks that the words select. The deploy knows no exclusions, so it cannot get the words.
 fn names_after_exclusions(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
     let selected = select(assembly, words, Wildcards::OnlyPaths)?;
-    // Stacks of other accounts are included only if a word is more specific than `*` or `**`.
+    // `deploy '**' '!Canary'` selects only stacks in `account`. `deploy 'Prod/*' '!Prod/Canary'` has a more specific
+    // word, and so also selects stacks of other accounts.
     let has_specific_word =
         words.iter().any(|word| !is_exclusion(word) && !["*", "**"].contains(&word.as_str()));
 

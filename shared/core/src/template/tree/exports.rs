@@ -1,8 +1,10 @@
 //! Resolves imports between the stacks of one *tree*: a stack and all stacks that are nested in it (requirement E40).
 //!
-//! For example, the nested stack `Api` imports `TableArn`, which its sibling `Data` exports. No record has that export before the first
-//! deploy, so its value is evaluated from the template of `Data`, like an output of a nested stack. The parent's resource `Api` also
-//! gets a dependency on its resource `Data`.
+//! For example, the nested stack `Api` imports `TableArn`, which its sibling `Data` exports. Before the first deploy,
+//! no record has that export. So the value is evaluated from the template of `Data`, like an output of a nested stack.
+//! In the parent, the resource `Api` also gets a dependency on the resource `Data`.
+//!
+//! This file extends `StackTree`, which is defined in `tree.rs`.
 
 use indexmap::IndexMap;
 
@@ -16,7 +18,9 @@ use crate::value::Node;
 /// An output that a stack of a tree exports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Export {
+    /// The exporting stack.
     pub path: StackPath,
+    /// The key of the output in the section `Outputs`, which may differ from the name of the export.
     pub output: String,
 }
 
@@ -24,11 +28,12 @@ impl StackTree<'_> {
     /// Finds the exports that the stacks of the tree can import from each other. The result is empty for a tree
     /// without nested stacks, because a stack cannot import its own export.
     ///
-    /// Names that depend on resources are left out; `link_late_names` adds them. A stack whose outputs fail to
-    /// evaluate is left out too, and [`StackTree::check`] reports that error.
+    /// An export whose name depends on a resource is left out, and `late_names.rs` adds it. A stack whose outputs fail
+    /// to evaluate is left out too, and [`StackTree::check`] reports that error.
     pub(super) fn find_exports(&self) -> IndexMap<ExportName, Export> {
         let mut exports = IndexMap::new();
-        if self.stacks.len() < 2 {
+        let has_nested_stacks = self.stacks.len() > 1;
+        if !has_nested_stacks {
             return exports;
         }
         for path in self.stacks.keys() {
@@ -47,8 +52,8 @@ impl StackTree<'_> {
         self.exports.get(name).filter(|export| export.path != path)
     }
 
-    /// Returns the dependencies that arise because one stack of the tree imports what another one exports, as pairs of importer and
-    /// exporter. Both are resources of the innermost stack that contains the two stacks, as if its template had a `DependsOn`.
+    /// Returns the dependencies that arise from all imports within the tree. Each is a pair `(importer, exporter)` of
+    /// resources, and the importer waits for the exporter as if it had a `DependsOn`.
     pub(super) fn dependencies_from_imports(&self) -> Result<Vec<(ResourceAddress, ResourceAddress)>> {
         let mut dependencies = Vec::new();
         if self.exports.is_empty() {
@@ -67,13 +72,13 @@ impl StackTree<'_> {
 
     /// Returns the pairs of importer and exporter for one export, which `importing_stack` imports at `locations`.
     ///
-    /// Both sides of a pair are resources of the *common stack*, the innermost one that is or contains the two
-    /// stacks.
+    /// A dependency connects two resources of one template. So both come from the *common stack*, which is the
+    /// innermost stack that is or contains the importing and the exporting stack. A stack below the common stack is
+    /// represented by the `AWS::CloudFormation::Stack` that leads to it. For the nested stacks `Api` and `Data`:
     ///
-    /// - If a side lies in a nested stack below the common stack, its resource is the `AWS::CloudFormation::Stack`
-    ///   that leads there. So an import between the siblings `Api` and `Data` gives the pair (`Api`, `Data`).
-    /// - If a side is the common stack itself, its resources are those that import the value, or those to which the
-    ///   exported output refers.
+    /// - If `Api` imports what `Data` exports, the pair is (`Api`, `Data`).
+    /// - If the parent's resource `Function` imports what `Data` exports, the pair is (`Function`, `Data`).
+    /// - If `Api` imports the ARN of the parent's resource `Queue`, the pair is (`Api`, `Queue`).
     fn dependencies_of_import(
         &self,
         importing_stack: &StackPath,
@@ -83,6 +88,7 @@ impl StackTree<'_> {
         let common_stack = innermost_common_stack(importing_stack, &export.path);
         let exporters = match child_towards(&common_stack, &export.path) {
             Some(nested_stack_resource) => vec![nested_stack_resource],
+            // The common stack exports the value itself.
             None => self.resources_behind_export(export)?,
         };
 
@@ -90,6 +96,7 @@ impl StackTree<'_> {
         for location in locations {
             let importer = match (child_towards(&common_stack, importing_stack), &location.logical_id) {
                 (Some(nested_stack_resource), _) => nested_stack_resource,
+                // A resource of the common stack imports the value.
                 (None, Some(logical_id)) => importing_stack.join(logical_id),
                 // The import is in an output of the common stack. It needs no dependency, because outputs are
                 // evaluated after all resources.
@@ -111,14 +118,16 @@ impl StackTree<'_> {
     }
 
     /// Evaluates an export that another stack of the tree imports.
-    fn import(&self, export: &Export, sources: ValueSources<'_>) -> Result<Node> {
+    fn evaluate_export(&self, export: &Export, sources: ValueSources<'_>) -> Result<Node> {
         let Export { path, output } = export;
         let stack = self.stack(path)?;
         let Some(declaration) = stack.template.outputs.get(output) else {
             return Err(Error::new(Code::InternalError, format!("{} has no output `{output}`", stack.key)));
         };
-        // A chain of imports that is longer than the number of exports has visited one of them twice.
-        if self.import_depth.get() > self.exports.len() {
+        // The value of an export may import another export, which calls this function again. A chain of such calls
+        // that is longer than the number of exports has visited an export twice.
+        let is_cycle = self.import_depth.get() > self.exports.len();
+        if is_cycle {
             let message = format!("the value of output `{output}` of {} depends on itself", stack.key);
             let location =
                 TemplateLocation::stack(stack.key.stack.as_str()).down("Outputs").down(output.as_str());
@@ -133,7 +142,7 @@ impl StackTree<'_> {
     }
 }
 
-/// Returns the path of the innermost stack that contains two others.
+/// Returns the path of the innermost stack that is or contains both stacks, such as `A` for `A~X` and `A~Y`.
 fn innermost_common_stack(one: &StackPath, other: &StackPath) -> StackPath {
     let mut common = StackPath::ROOT;
     for (segment, other_segment) in one.segments().zip(other.segments()) {
@@ -145,7 +154,8 @@ fn innermost_common_stack(one: &StackPath, other: &StackPath) -> StackPath {
     common
 }
 
-/// Returns the nested stack directly in `outer` that is or contains `inner`, or `None` if the two are the same.
+/// Returns the `AWS::CloudFormation::Stack` in the template of `outer` that leads to `inner`, such as `A~X` for `A` and
+/// `A~X~Y`. Returns `None` if the two stacks are the same.
 fn child_towards(outer: &StackPath, inner: &StackPath) -> Option<ResourceAddress> {
     let child_id = inner.segments().nth(outer.depth())?;
     Some(outer.join(&child_id))
@@ -162,7 +172,7 @@ pub(super) struct StackImports<'r, 't> {
 impl Imports for StackImports<'_, '_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
         match self.tree.export_of_other_stack(self.path, export) {
-            Some(export) => self.tree.import(export, self.sources),
+            Some(export) => self.tree.evaluate_export(export, self.sources),
             None => self.sources.imports.import(export),
         }
     }

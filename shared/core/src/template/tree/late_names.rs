@@ -1,9 +1,11 @@
-//! Links imports to exports whose names are known only late, because a nested stack builds them from a resource of its parent.
+//! Links imports to exports with *late names*, which a nested stack builds from a resource of its parent.
 //!
-//! The GraphQL construct of Amplify does that: a nested stack exports `<id of the API>:Table`, and a sibling imports it. The name is known
-//! only once the API exists, but the order of the resources has to be known before. So within the tree, the export is registered under
-//! a *pattern* with a placeholder for the unknown part, such as `${Api.ApiId}:Table`. Each import whose name has the same pattern is
-//! rewritten to that literal pattern, and is then resolved like any other import within the tree.
+//! The GraphQL construct of Amplify does that: a nested stack exports `<id of the API>:Table`, and a sibling imports
+//! it. The name is known only once the API exists, but the order of the resources has to be known before.
+//!
+//! So within the tree, the export is registered under a *pattern*, which has a placeholder for the unknown part:
+//! `${Api.ApiId}:Table`. If the argument of an `Fn::ImportValue` has the same pattern, the argument is replaced by the
+//! text of the pattern. `exports.rs` then resolves the import like any other import within the tree.
 
 use indexmap::IndexMap;
 use serde_json::Value;
@@ -26,9 +28,7 @@ impl StackTree<'_> {
         }
 
         // The exports are registered first, because an import is rewritten only to a pattern that is in `self.exports`.
-        for (pattern, mut exports) in exports_by_pattern {
-            self.exports.insert(pattern, exports.remove(0));
-        }
+        self.exports.extend(exports_by_pattern);
 
         let nested_paths: Vec<StackPath> =
             self.stacks.keys().filter(|path| !path.is_root()).cloned().collect();
@@ -40,8 +40,8 @@ impl StackTree<'_> {
         }
     }
 
-    /// Returns the exports of nested stacks whose names depend on resources. Each pattern in the result has exactly one export.
-    fn exports_with_unique_patterns(&self) -> IndexMap<ExportName, Vec<Export>> {
+    /// Returns the exports of nested stacks that have late names, by their patterns.
+    fn exports_with_unique_patterns(&self) -> IndexMap<ExportName, Export> {
         let mut exports_by_pattern: IndexMap<ExportName, Vec<Export>> = IndexMap::new();
         for path in self.stacks.keys().filter(|path| !path.is_root()) {
             for (output, name) in self.computed_export_names(path, ValueSources::nothing()) {
@@ -54,11 +54,11 @@ impl StackTree<'_> {
             }
         }
 
-        // Two names can differ and still have the same pattern, because a placeholder names only the resource and the
-        // attribute, and not what a function such as `Fn::Select` takes from it. Such a pattern identifies neither
-        // export.
+        // A placeholder names only a resource and an attribute. So if `Fn::Select` takes the first item of a list
+        // attribute for one name, and the second item for another name, both names have the same pattern. Such a
+        // pattern identifies neither export, and is left out.
         exports_by_pattern.retain(|_, exports| exports.len() == 1);
-        exports_by_pattern
+        exports_by_pattern.into_iter().map(|(pattern, mut exports)| (pattern, exports.remove(0))).collect()
     }
 
     /// Returns the export names of a stack that are function calls and that evaluate to plain text with `sources`.
@@ -72,9 +72,9 @@ impl StackTree<'_> {
         names.iter().filter_map(|(_, name)| name.as_plain()).map(ExportName::from).collect()
     }
 
-    /// Returns pairs of an output name and its evaluated export name, which may have unknown parts. It covers only
-    /// the outputs whose condition is true and whose export name is a function call. A failed evaluation gives no
-    /// pair.
+    /// Evaluates each export name of a stack that is a function call, such as an `Fn::Join`. Returns the key of the
+    /// output together with the name, which may have unknown parts. An output is skipped if its condition is false, or
+    /// if the evaluation fails.
     fn computed_export_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<(String, Text)> {
         let names_in_scope = |scope: &Scope<'_>| {
             let mut names = Vec::new();
@@ -91,7 +91,7 @@ impl StackTree<'_> {
         self.scope(path, sources, names_in_scope).unwrap_or_default()
     }
 
-    /// Returns a copy of a stack's template in which each import of a late name is replaced by an import of its pattern.
+    /// Returns a copy of a stack's template in which each `Fn::ImportValue` of a late name imports the pattern instead.
     fn template_with_import_patterns(&self, path: &StackPath) -> Result<Template> {
         self.scope(path, ValueSources::nothing(), |scope| {
             let pattern_for = |argument: &Value| self.imported_pattern(path, argument, scope);
@@ -107,7 +107,8 @@ impl StackTree<'_> {
         })
     }
 
-    /// Returns the pattern of the argument of an `Fn::ImportValue`, if another stack of the tree has an export with that pattern.
+    /// Returns the pattern for the `argument` of an `Fn::ImportValue` in the stack at `path`. Returns `None` unless
+    /// another stack of the tree has an export with that pattern.
     fn imported_pattern(&self, path: &StackPath, argument: &Value, scope: &Scope<'_>) -> Option<ExportName> {
         let name = computed_text(argument, scope)?;
         let pattern = to_pattern(&name)?;
@@ -124,7 +125,10 @@ fn computed_text(expression: &Value, scope: &Scope<'_>) -> Option<Text> {
     evaluate(expression, scope, &TemplateLocation::default()).ok()?.scalar_text()
 }
 
-/// Returns a pattern such as `${Api.ApiId}:Table`. Returns `None` if the name is known, has a secret, or waits for anything but resources.
+/// Returns the pattern of a late name, such as `${Api.ApiId}:Table`.
+///
+/// Returns `None` if the name is completely known, or has a secret. Also returns `None` if a part waits for something
+/// other than a resource, such as an SSM parameter.
 fn to_pattern(name: &Text) -> Option<ExportName> {
     // A name without an unknown part needs no pattern.
     name.unknown()?;
