@@ -27,8 +27,8 @@ pub(super) fn trim_stage(model: &mut Value, desired: &Value) {
 }
 
 /// Glue returns the capacity of a job in three forms, and accepts only one: a `WorkerType` with `NumberOfWorkers`,
-/// `MaxCapacity`, or `AllocatedCapacity`. The form of the template stays. If the template has none, the workers stay,
-/// or else `MaxCapacity`.
+/// `MaxCapacity`, or `AllocatedCapacity`. The model keeps the form that the template uses. If the template sets no
+/// capacity, a model with a `WorkerType` keeps its workers, and any other model keeps `MaxCapacity`.
 pub(super) fn trim_glue_job(model: &mut Value, desired: &Value) {
     let sets_capacity = ["AllocatedCapacity", "MaxCapacity"].iter().any(|name| desired.get(name).is_some());
     if sets_capacity {
@@ -40,7 +40,8 @@ pub(super) fn trim_glue_job(model: &mut Value, desired: &Value) {
     remove_unless_desired(model, desired, &["AllocatedCapacity"]);
 }
 
-/// A search domain returns an option that newer engine versions refuse, and settings for features that most instance types lack.
+/// A search domain returns `AIMLOptions` even if they are switched off, although most instance types lack these
+/// features. It also returns `override_main_response_version`, which newer engine versions refuse.
 pub(super) fn trim_search_domain(model: &mut Value, desired: &Value) {
     if is_switched_off(&model["AIMLOptions"]) {
         remove_unless_desired(model, desired, &["AIMLOptions"]);
@@ -50,7 +51,8 @@ pub(super) fn trim_search_domain(model: &mut Value, desired: &Value) {
     }
 }
 
-/// A listener rule returns each condition in an old and a new form, and accepts one.
+/// A listener rule returns each condition in two forms, such as `Values` and `PathPatternConfig`, but accepts only one
+/// form at a time. So the conditions of the template take their place.
 pub(super) fn trim_listener_rule(model: &mut Value, desired: &Value) {
     if let Some(conditions) = desired.get("Conditions") {
         model["Conditions"] = conditions.clone();
@@ -81,11 +83,11 @@ pub(super) fn trim_volume(model: &mut Value, desired: &Value) {
     remove_unless_desired(model, desired, refused);
 }
 
-/// An RDS instance on gp3 storage returns its baseline IOPS and throughput. It refuses both below a storage size that depends on its
-/// engine (pulumi-aws-native issue 968).
+/// An RDS instance on gp3 storage returns its baseline of 3000 IOPS and 125 MiB/s. An update with these values is
+/// refused if the storage is below a size that depends on the engine (pulumi-aws-native issue 968).
 pub(super) fn trim_db_instance(model: &mut Value, desired: &Value) {
-    let has_base_speed = model["Iops"] == 3000 && model["StorageThroughput"] == 125;
-    if has_base_speed {
+    let has_gp3_baseline = model["Iops"] == 3000 && model["StorageThroughput"] == 125;
+    if has_gp3_baseline {
         remove_unless_desired(model, desired, &["Iops", "StorageThroughput"]);
     }
 }

@@ -20,7 +20,8 @@ struct Link {
 }
 
 const LINKS: &[Link] = &[
-    // These two links are the owners themselves. A change of one of the listed properties means another owner.
+    // A NAT gateway or a load balancer names its Elastic IP directly, so it is both the link and the owner. A change of
+    // a listed property replaces it, and the replacement is another owner.
     Link {
         exclusive_type: ELASTIC_IP,
         type_name: "AWS::EC2::NatGateway",
@@ -58,9 +59,10 @@ pub(crate) fn is_exclusive(type_name: &str) -> bool {
     LINKS.iter().any(|link| link.exclusive_type == type_name)
 }
 
-/// Returns a key that identifies the owner of an exclusive resource. `link_type` and `properties` are those of the
-/// resource that attaches it. For a target group and its listener, the key is the id of the load balancer. Returns
-/// `None` if resources of `link_type` do not attach such a resource.
+/// Returns a key that identifies the owner of an exclusive resource, or `None` if `LINKS` has no such link.
+///
+/// `link_type` and `properties` describe the resource that attaches the exclusive resource. For example, a listener
+/// attaches a target group, and the key is then the id of the listener's load balancer.
 pub(crate) fn owner_through(exclusive_type: &str, link_type: &str, properties: &Value) -> Option<String> {
     let link =
         LINKS.iter().find(|link| link.exclusive_type == exclusive_type && link.type_name == link_type)?;
@@ -68,7 +70,8 @@ pub(crate) fn owner_through(exclusive_type: &str, link_type: &str, properties: &
         link.owner_properties.iter().map(|name| properties[name].as_str().unwrap_or_default()).collect();
     let owner = values.join("|");
 
-    // The ARNs of a load balancer and of its listeners have its id in the same place, as in `…:listener/app/NAME/ID/…`.
+    // A listener names a load balancer, and a listener rule names a listener. Both must give the same key, so the key
+    // is the `ID` that `…:loadbalancer/app/NAME/ID` and `…:listener/app/NAME/ID/…` have in common.
     if exclusive_type == TARGET_GROUP && owner.starts_with("arn:") {
         return owner.split('/').nth(3).map(str::to_owned);
     }

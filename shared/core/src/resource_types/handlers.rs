@@ -4,7 +4,8 @@
 //! CloudFormation, which cannot import a custom resource. [`returns_credential`] says which attributes of an
 //! `AwsCustomResource` have to stay out of the state record.
 //!
-//! The sources are folders below `custom-resource-handlers/dist` in that package, unless they begin with the name of a module.
+//! The comments in the lists name the source of each handler: either a folder below `custom-resource-handlers/dist` in
+//! that package, such as `aws-logs/log-retention-handler`, or a module of the package, such as `aws-events-targets`.
 
 use serde_json::Value;
 
@@ -44,12 +45,14 @@ const HARMFUL_TYPE_PREFIXES: &[&str] = &[
     "Custom::DeleteExistingRecordSet",
     "Custom::DynamoDBReplica",
     "Custom::GluePartitionIndex",
-    // `aws-s3/notifications-resource-handler`: on its own bucket, it removes the notifications that other stacks have added.
+    // `aws-s3/notifications-resource-handler`: if the bucket is in the same stack, the handler removes the
+    // notifications that other stacks have added.
     "Custom::S3BucketNotifications",
     "Custom::S3ObjectCopy",
 ];
 
-/// CDK's handlers that use a generic type name. Each is recognized by a set of properties.
+/// CDK's harmful handlers whose type name is generic, such as `AWS::CloudFormation::CustomResource`. A resource belongs
+/// to such a handler if it has all properties of a set.
 const HARMFUL_PROPERTY_SETS: &[&[&str]] = &[
     // `triggers/lambda`
     &["HandlerArn"],
@@ -61,7 +64,8 @@ const HARMFUL_PROPERTY_SETS: &[&[&str]] = &[
 
 /// The prefixes of the API actions that only read.
 const READING_VERBS: [&str; 7] = ["batchget", "describe", "get", "head", "list", "query", "scan"];
-/// An action with one of these words generates something, even if its name sounds like a read.
+/// An action with one of these words generates something, even if its name sounds like a read, as `GetRandomPassword`
+/// and `GetSessionToken` do.
 const GENERATING_WORDS: [&str; 3] = ["credential", "random", "token"];
 
 /// Credentials whose names do not reveal them, each as the prefix of an action and the suffix of a field in its
@@ -125,14 +129,15 @@ pub(crate) fn returns_credential(properties: &Value, attribute: &str, response_d
 
 /// The call of the AWS SDK in the property `Create` or `Update` of an `AwsCustomResource`.
 struct SdkCall {
-    /// In lower case, because CDK takes several spellings. It is empty if the call cannot be read.
+    /// The API action in lower case, because CDK accepts both `getParameter` and `GetParameter`. It is empty if the
+    /// call cannot be read.
     action: String,
     /// Whether the call has the parameter `WithDecryption`, with which it reads SSM parameters.
     decrypts: bool,
 }
 
 impl SdkCall {
-    /// Early versions of CDK write the call as an object, and later ones as a text.
+    /// Reads a call. Early versions of CDK write it as an object, and later versions as a JSON text.
     fn parse(call: &Value) -> Self {
         let parsed: Option<Value> = call.as_str().and_then(|text| text.parse().ok());
         let call = parsed.as_ref().unwrap_or(call);
@@ -144,6 +149,7 @@ impl SdkCall {
 
     fn returns_credential(&self, attribute: &str, response_data: &Value) -> bool {
         // The value of a decrypted SSM parameter is secret, unless the response shows that it is no `SecureString`.
+        // The response is flattened: the attribute `Parameter.Type` has the type that belongs to `Parameter.Value`.
         if self.decrypts
             && let Some(parameter) = attribute.strip_suffix(".Value")
         {

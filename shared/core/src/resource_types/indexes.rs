@@ -22,33 +22,35 @@ fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
 }
 
 /// Returns the properties for the next update, which adds or removes one index. Returns `None` if at most one change is
-/// left, which the update to the `desired` properties can make. Indexes are added first, so that the old ones still
-/// exist after a failure.
+/// left, which the update to the `desired` properties can make.
+///
+/// Indexes are added first, so that the old indexes still exist after a failure. For example, a table gets from the
+/// index A to the indexes B and C through `[B, A]` and `[B, C, A]`. The last update then removes A.
 ///
 /// `live` is what AWS returns for the table now, and `recorded` has its properties in the state record.
 fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
     // `indexes` becomes the list for the next update. It starts with the desired indexes that the table already has.
     let (mut to_add, mut indexes): (Vec<&Value>, Vec<&Value>) =
         items_or_single(&desired[INDEXES]).iter().partition(|index| !has_index(live, index));
-    let mut to_remove: Vec<&Value> =
+    let mut obsolete: Vec<&Value> =
         items_or_single(&live[INDEXES]).iter().filter(|index| !has_index(desired, index)).collect();
 
-    if to_add.len() + to_remove.len() < 2 {
+    if to_add.len() + obsolete.len() < 2 {
         return None;
     }
 
-    // One index is added if the quota allows it, or if none can be removed to make room. Otherwise one is removed: it
-    // is taken out of `to_remove`, so the loop below does not keep it.
-    let has_room = indexes.len() + to_remove.len() < MOST_INDEXES;
-    if !to_add.is_empty() && (has_room || to_remove.is_empty()) {
-        indexes.push(to_add.remove(0));
+    let live_index_count = indexes.len() + obsolete.len();
+    let must_make_room = live_index_count >= MOST_INDEXES && !obsolete.is_empty();
+    if to_add.is_empty() || must_make_room {
+        // The loop below does not get this index, so the update removes it.
+        obsolete.pop();
     } else {
-        to_remove.pop();
+        indexes.push(to_add.remove(0));
     }
 
-    // The indexes that are removed later stay for now. They are taken from the record, because a read returns fields
-    // that an update refuses.
-    for index in to_remove {
+    // The remaining obsolete indexes stay until a later update. A read returns fields that an update refuses, so each
+    // index is taken from the record, unless the record lacks it.
+    for index in obsolete {
         let recorded_index = find(&recorded[INDEXES], "IndexName", &Value::from(name_of(index)));
         indexes.push(recorded_index.unwrap_or(index));
     }
@@ -65,7 +67,8 @@ fn has_index(table: &Value, index: &Value) -> bool {
     find(&table[INDEXES], "IndexName", &index["IndexName"]).is_some()
 }
 
-/// The replicas of a global table may have settings only for indexes that exist.
+/// Removes the settings that the replicas of a global table have for indexes which a later update adds. A replica may
+/// have settings only for indexes that exist.
 fn remove_replica_settings_of_missing_indexes(table: &mut Value) {
     let indexes = table[INDEXES].clone();
     let Some(Value::Array(replicas)) = table.get_mut("Replicas") else { return };
@@ -80,8 +83,8 @@ fn name_of(index: &Value) -> &str {
     index["IndexName"].as_str().unwrap_or_default()
 }
 
-/// Returns the definitions of the attributes that the keys of a table and of its indexes use. DynamoDB refuses any other.
-/// Each definition is taken from the first of the `sources` that has it.
+/// Returns the definitions of the attributes that the keys of a table and of its indexes use. DynamoDB refuses the
+/// definition of an unused attribute. Each definition is taken from the first of the `sources` that has it.
 fn definitions_of_keys(table: &Value, sources: [&Value; 2]) -> Vec<Value> {
     let indexes =
         items_or_single(&table[INDEXES]).iter().chain(items_or_single(&table["LocalSecondaryIndexes"]));

@@ -33,10 +33,14 @@ const ACTIVATING_TABLE_SETTINGS: &[&str] =
     &["DeletionProtectionEnabled", "GlobalTableSourceArn", "ImportSourceSpecification"];
 const ACTIVATING_POLICY_SETTINGS: &[&str] = &["Groups", "Users"];
 
-/// Each passive type, with the settings (at any depth) that make a resource not passive. With such a setting, it copies
-/// data that another stack may still write, contacts other resources, or refuses its delete.
+/// Each passive type, with its *activating* settings. A resource that has such a setting, at any depth, is not passive:
 ///
-/// SSM parameters and DNS records are missing because they show values to others, and KMS keys because their delete takes a week.
+/// - It may copy data that another stack still writes, as a database with `SourceDBInstanceIdentifier` does.
+/// - It may contact other resources, as a topic with a `Subscription` does.
+/// - It may refuse its delete, as a database with `DeletionProtection` does.
+///
+/// SSM parameters and DNS records are not listed, because others can read their values at once. KMS keys are not
+/// listed, because their delete takes a week.
 const PASSIVE_TYPES: &[(&str, &[&str])] = &[
     ("AWS::DocDB::DBCluster", ACTIVATING_DATABASE_SETTINGS),
     ("AWS::DocDB::DBClusterParameterGroup", &[]),
@@ -87,8 +91,9 @@ pub fn is_passive(type_name: &str, properties: &Value) -> bool {
 }
 
 /// Returns the roles to which a policy or an instance profile attaches itself, as the template writes them.
-/// `is_passive` does not look at these. Its caller has to check that they are roles of the same stack, because a policy
-/// would change what any other role may do.
+///
+/// `is_passive` does not look at these roles, so its caller has to check that they are in the same stack. A policy on
+/// a role outside of the stack would at once change what that role may do.
 pub(crate) fn attached_roles(properties: &Value) -> &[Value] {
     match &properties["Roles"] {
         Value::Null => &[],
@@ -102,7 +107,7 @@ fn has_any_setting_on(value: &Value, settings: &[&str]) -> bool {
     match value {
         Value::Array(items) => items.iter().any(|item| has_any_setting_on(item, settings)),
         Value::Object(fields) => {
-            // Load balancers have their settings in a list of pairs.
+            // A load balancer has its settings in pairs such as `{"Key": "access_logs.s3.enabled", "Value": "true"}`.
             if let Some(key) = value["Key"].as_str()
                 && is_listed_and_on(key, &value["Value"], settings)
             {
@@ -120,7 +125,7 @@ fn is_listed_and_on(name: &str, value: &Value, settings: &[&str]) -> bool {
     settings.contains(&name) && is_on(value)
 }
 
-/// Every value counts as on, except for `false` in either form and an empty list.
+/// Every value counts as on, except for `false`, the text `"false"` and an empty list.
 fn is_on(setting: &Value) -> bool {
     match setting {
         Value::Bool(flag) => *flag,

@@ -1,9 +1,9 @@
 //! Lists the *snapshot* types, which capture the state of other resources (their *sources*) when they are created. For
-//! example, a Lambda version captures its function. Their properties do not show what was captured, so a template gets
-//! a new snapshot by changing the logical id. cdkd uses this list to notice when a snapshot is outdated.
+//! example, a Lambda version captures its function. The properties of the version do not show what was captured, so
+//! CDK gets a new version by changing the logical id. cdkd uses this list to notice when a snapshot is outdated.
 //!
-//! Backups are not among them, because they hold data. Neither are versions whose properties have their whole content, such as
-//! those of layers.
+//! Backups are not listed, because they hold data. A version whose properties have its whole content, such as a Lambda
+//! layer version, is not listed either.
 
 /// What the resources of one snapshot type capture.
 #[derive(Debug)]
@@ -13,7 +13,8 @@ pub struct Snapshot {
     pub sources: &'static [&'static str],
     /// The properties of the sources that are not captured, as dotted paths.
     pub ignored: &'static [&'static str],
-    /// If the snapshot captures a whole API, the property with which the snapshot and the API's parts name that API.
+    /// If the snapshot captures a whole API, the property with which the snapshot and the API's parts name that API,
+    /// such as `RestApiId`. The *parts* are resources such as methods and routes.
     pub parent: Option<&'static str>,
     /// Whether the sources include parts on which the snapshot depends only through other parts.
     pub has_indirect_parts: bool,
@@ -60,7 +61,8 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
     Snapshot {
         type_name: "AWS::Lambda::Version",
         sources: &["AWS::Lambda::Function"],
-        // The same code in another bucket is no change, and the others are settings of the function as a whole.
+        // The same code in another bucket is no change. The other three properties belong to the function as a whole,
+        // and not to a version.
         ignored: &["Code.S3Bucket", "CodeSigningConfigArn", "ReservedConcurrentExecutions", "Tags"],
         parent: None,
         has_indirect_parts: false,

@@ -33,7 +33,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::EC2::EIP",
-        // CloudFormation's physical id is the public address alone. Only EC2 can tell the rest of the identifier.
+        // The identifier is `ADDRESS|ALLOCATION_ID`, but CloudFormation's physical id is the public address alone. Only
+        // EC2 can tell the allocation id.
         migration: MigrationFacts { needs_lookup: Some(|id| !id.contains('|')), ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
@@ -102,8 +103,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         drift: DriftFacts {
             always_returned: Properties::Only(&["SecurityGroupEgress", "SecurityGroupIngress"]),
-            // Without rules of its own, a group lets everything out, but nothing in. So if the template has no rules,
-            // only an ingress rule in AWS is drift.
+            // AWS gives a group without rules an egress rule that lets everything out, but no ingress rule. So if the
+            // template has no rules, only an ingress rule in AWS is drift.
             empty_by_default: &["SecurityGroupIngress"],
             listed_resources: &[
                 ListedResources {
@@ -122,7 +123,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..DriftFacts::ORDINARY
         },
         migration: MigrationFacts {
-            // Any other physical id is the name of the group, for which only EC2 can tell the id.
+            // A physical id that does not begin with `sg-` is the name of the group. Only EC2 can tell the group's id.
             needs_lookup: Some(|id| !id.starts_with("sg-")),
             tool_id: Some(ToolId::Whole(|id| id.starts_with("sg-").then(|| id.to_owned()))),
             ..MigrationFacts::ORDINARY
@@ -158,6 +159,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::EC2::TransitGatewayRouteTablePropagation",
         attributes: AttributeFacts {
+            // The identifier is `TABLE|ATTACHMENT`, and `Ref` returns `ATTACHMENT_TABLE`.
             reference_of_identifier: Some(|id| {
                 id.split_once('|').map(|(table, attachment)| format!("{attachment}_{table}"))
             }),
@@ -179,6 +181,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::EC2::VPCGatewayAttachment",
         identifier: IdentifierFacts {
+            // The identifier is `IGW|VPC` for an internet gateway, and `VGW|VPC` for a VPN gateway.
             identifier_of_properties: Some(|attachment| {
                 let kind = if attachment["VpnGatewayId"].is_null() { "IGW" } else { "VGW" };
                 Some(format!("{kind}|{}", attachment["VpcId"].as_str()?))
@@ -187,7 +190,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         timing: TimingFacts { is_freed_late: true, ..TimingFacts::ORDINARY },
         migration: MigrationFacts {
-            tool_id: Some(ToolId::Parts(2, attachment_identifier)),
+            tool_id: Some(ToolId::Parts(2, attachment_identifier_from_tool_id)),
             ..MigrationFacts::ORDINARY
         },
         ..ORDINARY
@@ -200,7 +203,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
 ];
 
 /// Converts the command line tool's `igw-1|vpc-1` to Cloud Control's `IGW|vpc-1`.
-fn attachment_identifier(parts: &[&str], _: Option<&Value>) -> Option<String> {
+fn attachment_identifier_from_tool_id(parts: &[&str], _properties: Option<&Value>) -> Option<String> {
     let [gateway, vpc] = parts else { return None };
     let kind = if gateway.starts_with("igw-") {
         "IGW"

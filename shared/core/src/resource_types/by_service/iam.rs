@@ -77,9 +77,9 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         update: UpdateFacts { shared_lists: &["Groups", "Roles", "Users"], ..UpdateFacts::ORDINARY },
         drift: DriftFacts {
             listed_resources: &[
-                holders("Groups", "AWS::IAM::Group"),
-                holders("Roles", "AWS::IAM::Role"),
-                holders("Users", "AWS::IAM::User"),
+                attached_identities("Groups", "AWS::IAM::Group"),
+                attached_identities("Roles", "AWS::IAM::Role"),
+                attached_identities("Users", "AWS::IAM::User"),
             ],
             ..DriftFacts::ORDINARY
         },
@@ -192,20 +192,22 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// Whether a type is one of IAM, with or without an entry.
+/// Whether a type belongs to IAM, even if `TYPES` has no entry for it.
 pub(crate) fn is_of_iam(type_name: &str) -> bool {
     type_name.starts_with("AWS::IAM::")
 }
 
 /// Returns `{group}|{user}` for each membership that the delete of a `UserToGroupAddition` has to remove.
-fn memberships(_: &str, properties: &Value) -> Option<Vec<String>> {
+fn memberships(_physical_id: &str, properties: &Value) -> Option<Vec<String>> {
     let group = properties["GroupName"].as_str()?;
     let users = properties["Users"].as_array()?.iter().filter_map(Value::as_str);
     Some(users.map(|user| format!("{group}|{user}")).collect())
 }
 
-/// Describes the `ManagedPolicyArns` of a group, role or user. AWS also returns a policy there that attaches itself, by
-/// naming the identity in its own property `owner`, such as `Roles`.
+/// Describes the list `ManagedPolicyArns` of a group, role or user.
+///
+/// For example, a managed policy names a role in its own property `Roles` (the `owner`). AWS then returns the policy in
+/// the role's `ManagedPolicyArns`, although the template of the role does not list it.
 const fn managed_policies(owner: &'static str) -> ListedResources {
     ListedResources {
         list: "ManagedPolicyArns",
@@ -215,14 +217,18 @@ const fn managed_policies(owner: &'static str) -> ListedResources {
     }
 }
 
-/// Describes the `Policies` of a group, role or user. AWS also returns those there that are resources of `item_type`,
-/// and name the identity in their property `owner`, such as `RoleName`.
+/// Describes the list `Policies` of a group, role or user.
+///
+/// For example, an `AWS::IAM::RolePolicy` (the `item_type`) names a role in its `RoleName` (the `owner`). AWS then
+/// returns the policy in the role's `Policies`, although the template of the role does not list it.
 const fn inline_policies(item_type: &'static str, owner: &'static str) -> ListedResources {
     ListedResources { list: "Policies", item_type, owner, item: ListedItem::Property("PolicyName") }
 }
 
-/// Describes a `list` of a managed policy, such as `Roles`. AWS also returns an identity there that names the policy in
-/// its own `ManagedPolicyArns`. This is the reverse of `managed_policies`.
-const fn holders(list: &'static str, item_type: &'static str) -> ListedResources {
+/// Describes the list `Groups`, `Roles` or `Users` of a managed policy. This is the reverse of `managed_policies`.
+///
+/// For example, a role (the `item_type`) names the policy in its `ManagedPolicyArns`. AWS then returns the role in the
+/// policy's `Roles` (the `list`), although the template of the policy does not list it.
+const fn attached_identities(list: &'static str, item_type: &'static str) -> ListedResources {
     ListedResources { list, item_type, owner: "ManagedPolicyArns", item: ListedItem::Identifier }
 }

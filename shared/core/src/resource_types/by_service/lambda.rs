@@ -40,9 +40,11 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         timing: TimingFacts {
             typical_seconds: 8,
-            // A function that is still pending refuses calls, versions and aliases, but not these types (AWS Lambda
-            // Developer Guide, "Lambda function states"). The log group is listed so that it is not created later than
-            // an event source mapping, whose first event would make Lambda create a log group itself.
+            // A function that is still pending refuses calls, versions and aliases. The types below can already use it
+            // (AWS Lambda Developer Guide, "Lambda function states").
+            //
+            // The log group is listed for another reason. If it waited longer than an event source mapping, the first
+            // event could make Lambda create the log group itself.
             usable_early_by: Some(&[
                 "AWS::ApiGateway::Deployment",
                 "AWS::ApiGateway::Method",
@@ -91,8 +93,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// Whether a resource is an event source mapping, and the resource of `referred_type` to which it refers is the queue
-/// that it polls.
+/// Whether an event source mapping polls a resource to which it refers. `type_name` and `properties` describe the
+/// possible mapping, and `referred_type` is the type of the other resource, which has to be a queue.
 pub(crate) fn polls_queue(type_name: &str, properties: &Value, referred_type: &str) -> bool {
     // The mapping of a stream may also refer to a queue, as the destination of its failures in `DestinationConfig`. So
     // only a mapping without that property counts.
@@ -101,8 +103,8 @@ pub(crate) fn polls_queue(type_name: &str, properties: &Value, referred_type: &s
         && properties.get("DestinationConfig").is_none()
 }
 
-/// Returns the defaults of a function. Durable functions and those on managed instances may have others, so they get
-/// none.
+/// Returns the default memory size and timeout of a function. A durable function, or a function on managed instances
+/// (`CapacityProviderConfig`), may have other defaults, so the result is empty for it.
 fn defaults_of_function(function: &Value) -> Value {
     let is_ordinary = function["CapacityProviderConfig"].is_null() && function["DurableConfig"].is_null();
     if is_ordinary { json!({ "MemorySize": 128, "Timeout": 3 }) } else { json!({}) }

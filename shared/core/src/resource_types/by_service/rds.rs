@@ -50,6 +50,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             // Neptune has the API of RDS.
             service_delete: Some(ServiceDelete::Action(&DELETE_CLUSTER)),
             delete_options: Some(options_of_neptune_cluster),
+            // Neptune's API refuses to delete a member of a global database.
             deleted_by_handler_with: Some("GlobalClusterIdentifier"),
             ..DeleteFacts::ORDINARY
         },
@@ -81,6 +82,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         timing: TimingFacts { typical_seconds: 300, update_minutes: 2160, ..TimingFacts::ORDINARY },
         update: UpdateFacts { only_grows: ONLY_GROWS, ..UpdateFacts::ORDINARY },
         delete: DeleteFacts {
+            // Without a deletion policy, every cluster leaves a final snapshot.
             leaves_snapshot: Some(|_| true),
             service_delete: Some(ServiceDelete::Action(&DELETE_CLUSTER)),
             delete_options: Some(options_of_database),
@@ -137,7 +139,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..DeleteFacts::ORDINARY
         },
         cloudformation: CloudFormationFacts {
-            // Its read and its delete lack the name of the proxy (cloudformation-coverage-roadmap issue 2132).
+            // The read and the delete of a target group need the name of its proxy, which Cloud Control does not pass
+            // on (cloudformation-coverage-roadmap issue 2132).
             needs_template: true,
             ..CloudFormationFacts::ORDINARY
         },
@@ -179,8 +182,9 @@ const DEREGISTER_PROXY_TARGETS: DeleteAction = DeleteAction {
     describe: None,
 };
 
-/// Returns an identifier `PROXY|CLUSTER|INSTANCE` for each target to deregister. AWS deletes the target group itself with its proxy.
-fn proxy_targets(_: &str, properties: &Value) -> Option<Vec<String>> {
+/// Returns an identifier for each target to deregister: `PROXY|CLUSTER|` for a cluster, and `PROXY||INSTANCE` for an
+/// instance. The target group itself needs no delete, because AWS deletes it with its proxy.
+fn proxy_targets(_physical_id: &str, properties: &Value) -> Option<Vec<String>> {
     let proxy = properties["DBProxyName"].as_str()?;
     let clusters = strings(&properties["DBClusterIdentifiers"]).map(|cluster| format!("{proxy}|{cluster}|"));
     let instances =
@@ -200,6 +204,7 @@ const DELETE_CLUSTER: DeleteAction = DeleteAction {
 const DELETE_INSTANCE: DeleteAction = DeleteAction {
     action: "DeleteDBInstance",
     identifier: &["DBInstanceIdentifier"],
+    // `options_of_instance` sets `SkipFinalSnapshot` instead, and only for an instance outside of a cluster.
     skip_snapshot_parameter: None,
     describe: Some([
         "DescribeDBInstances",
@@ -235,9 +240,11 @@ fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value
     options_of_database(properties, takes_snapshot)
 }
 
-/// Returns no parameters for a member of a global database, so that it is not deleted directly. Neptune refuses that,
-/// and no update can take the cluster out. Only CloudFormation's delete handler does (`rds:RemoveFromGlobalCluster` in
-/// its permissions).
+/// Like `options_of_database`, but returns `None` for a member of a global database, so that cdkd does not call
+/// Neptune's API itself.
+///
+/// Neptune refuses to delete a member, and no update can take a cluster out of its global database. Only the delete
+/// handler can take it out (`rds:RemoveFromGlobalCluster` in the handler's permissions).
 fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Option<Value> {
     if is_in_global_database(properties) {
         return None;
@@ -245,8 +252,8 @@ fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Optio
     options_of_database(properties, takes_snapshot)
 }
 
-/// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control
-/// removes the cluster from it if the identifier is empty (AWS CloudFormation Template Reference, `AWS::RDS::DBCluster`).
+/// Returns the patch that takes a cluster out of its global database, because RDS refuses to delete a member. An empty
+/// `GlobalClusterIdentifier` has that effect (AWS CloudFormation Template Reference, `AWS::RDS::DBCluster`).
 fn patch_to_leave_global_database(properties: &Value) -> Option<Value> {
     // The delete of a protected cluster will fail, so it must not be taken out of its global database first.
     let is_protected = properties["DeletionProtection"] == true;
