@@ -27,7 +27,8 @@ use crate::value::Node;
 pub enum Subject<'a> {
     /// Resources of a type in general.
     Type(&'a ResourceType),
-    /// A resource in a plan, with its properties and its state if it has one of this type.
+    /// A resource in a plan, with its desired properties. `state` is its recorded state, if the record has it with the
+    /// same type.
     Planned { type_name: &'a ResourceType, properties: &'a Value, state: Option<&'a ResourceState> },
     /// A resource on record that is to be read or retained.
     Existing(&'a ResourceState),
@@ -60,8 +61,11 @@ pub struct ProviderCall<'a> {
 /// Returns the provider that is responsible.
 pub fn choose(subject: Subject<'_>) -> ProviderKind {
     match subject {
-        Subject::Type(type_name) => for_planned_resource(type_name, &Value::Null),
-        Subject::Planned { state: Some(state), .. } if is_in_stack(state) => {
+        Subject::Type(type_name) => {
+            let no_properties = &Value::Null;
+            for_planned_resource(type_name, no_properties)
+        }
+        Subject::Planned { state: Some(state), .. } if is_managed_by_cloudformation(state) => {
             ProviderKind::SingleResourceStack
         }
         Subject::Planned { type_name, properties, .. } => for_planned_resource(type_name, properties),
@@ -74,8 +78,9 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
     }
 }
 
-/// Whether CloudFormation manages the resource. It then stays with CloudFormation, even if it is a custom resource.
-fn is_in_stack(state: &ResourceState) -> bool {
+/// Whether CloudFormation manages the resource, in a single-resource stack or in the stack from which it was adopted.
+/// It then stays with CloudFormation, even if it is a custom resource.
+fn is_managed_by_cloudformation(state: &ResourceState) -> bool {
     state.stack().is_some()
 }
 
@@ -97,8 +102,9 @@ fn for_planned_resource(type_name: &ResourceType, properties: &Value) -> Provide
 }
 
 fn for_existing_resource(state: &ResourceState) -> ProviderKind {
-    // Only the record decides about a stack. Another tool may have created the resource without one, although its type would get one.
-    if is_in_stack(state) {
+    // The record says whether the resource has a stack, and its type does not. cdkd would give some types a
+    // single-resource stack, but another tool may have created the resource without one.
+    if is_managed_by_cloudformation(state) {
         ProviderKind::SingleResourceStack
     } else if schema::is_custom(state.type_name()) {
         ProviderKind::Custom
@@ -109,8 +115,10 @@ fn for_existing_resource(state: &ResourceState) -> ProviderKind {
     }
 }
 
+/// Returns the provider of one call. Some calls go to the service even if `routing.service_calls` is false, because
+/// Cloud Control cannot make them. An example is a delete with a final snapshot.
 fn for_call(routing: &Routing, call: ProviderCall<'_>) -> ProviderKind {
-    let has_stack = call.state.is_some_and(is_in_stack);
+    let has_stack = call.state.is_some_and(is_managed_by_cloudformation);
     if schema::is_custom(call.type_name) && !has_stack {
         return ProviderKind::Custom;
     }
@@ -156,21 +164,24 @@ impl ProviderCall<'_> {
             return false;
         }
         let Some(state) = self.state else {
-            // A call for a part has no state, so the value that a `remove` takes away is not on record.
+            // For example, the call updates the inline policy of one role, which is a part of an `AWS::IAM::Policy`. A
+            // call for a part has no state, so the value that a `remove` takes away is not on record.
             return body
                 .as_array()
                 .is_some_and(|patch| patch.iter().any(|operation| operation["op"] == "remove"));
         };
 
-        // A direct update may send recorded properties again, including their secrets. The exception is a type of which the
-        // service gets only a few common ("everyday") updates, because these send only the patch.
+        // A direct update may send unchanged properties again, and these may have secrets. The exception is a type for
+        // which only the most common ("everyday") updates are direct calls, such as a new definition for a state
+        // machine. Such an update sends only what has changed.
         let sends_only_patch = direct_calls::has_everyday_updates(self.type_name);
         let may_send_secrets = !sends_only_patch && !state.parsed_properties().secrets().is_empty();
         // After drift or a failed update, AWS may have other values than the record from which a direct call works.
         may_send_secrets || state.may_deviate()
     }
 
-    /// Whether the service's API can make this change. A dry run of the direct call, without any response yet, shows that.
+    /// Whether a direct call can make this change. The code of the call is asked for its first request, which is not
+    /// sent. It answers `Next::ByCloudControl` instead if it does not support the change.
     fn can_service_make_change(&self, routing: &Routing, states: &States) -> bool {
         let read_task = task_for_read(
             &routing.account,
@@ -180,7 +191,8 @@ impl ProviderCall<'_> {
             &states.desired,
         );
         let task = Task { operation: self.operation, before: &states.before, ..read_task };
-        direct_calls::next(&task, &[]) != Next::ByCloudControl
+        let no_responses_yet = &[];
+        direct_calls::next(&task, no_responses_yet) != Next::ByCloudControl
     }
 }
 

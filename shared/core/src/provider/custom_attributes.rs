@@ -1,15 +1,13 @@
 //! Keeps secrets out of the state record when a custom resource returns them as attributes.
 //!
 //! An attribute is treated as a secret if the handler has set `NoEcho`, if it repeats a known secret, or if it looks
-//! like a credential, such as `Password`. Its value then goes to the resource's [attribute
-//! store](crate::secrets::attribute_store) in Secrets Manager, and the record gets a reference or a mask.
-//! [`Response::conceal`] does that for each response.
+//! like a credential, such as `Password`. Its value then goes to the resource's *attribute store* in Secrets Manager,
+//! and the record gets a reference or a mask. [`Response::conceal`] does that for each response.
 //!
 //! For example, a handler returns `Host` and `Password`. The record gets `Host` as it is, and a reference to the store
 //! for `Password`. If the handler has set `NoEcho`, the whole response goes to the store, and both get a mask.
 //!
-//! For an attribute inside an object, `name` is its path with dots. The path of the whole response is empty, so a walk
-//! over all attributes starts with `""`.
+//! For an attribute inside an object, `name` is its path with dots, such as `Credentials.Password`.
 
 use std::collections::BTreeSet;
 
@@ -32,10 +30,14 @@ use crate::value::MASK;
 /// attribute store, the field's value is the `KeptResponse` that says where.
 pub const NO_ECHO: &str = "cdkd:noEcho";
 
+/// The name of the object with all attributes, at which `edit_texts` starts a walk over a whole response.
+const WHOLE_RESPONSE: &str = "";
+
 /// Whether an attribute is a credential, judging by its name or by the API call of an `AwsCustomResource`. `data` has
 /// all attributes.
 pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
-    // CDK's handler joins the path of a field with dots. The last part that is not a list index is the name of the field.
+    // CDK's handler joins the path of a field with dots. The last part that is not a list index is the name of the
+    // field: `Passwords` in `User.Passwords.0`.
     let field = attribute.rsplit('.').find(|field| field.parse::<usize>().is_err()).unwrap_or_default();
     let has_name_of_credential = names_credential(field) && !attribute.contains("Units.");
     has_name_of_credential || returns_credential(properties, attribute, data)
@@ -104,9 +106,10 @@ impl Response<'_> {
         self.state.edit_credentials(&mut concealed, |name, text| self.conceal_text(name, text, store));
         let mut concealed = store.conceal_secrets(&concealed, redactor);
 
-        // An attribute that was secret before stays secret. Its secret may not have been read this time, and a handler
-        // may set `NoEcho` only once.
-        edit_texts("", &mut concealed, &mut |name, text| {
+        // An attribute that was secret in the previous response stays secret, even if the two steps above miss it. For
+        // example, it repeats a secret that this run has not read. Or the handler has set `NoEcho` in the create, and
+        // leaves it out in the update.
+        edit_texts(WHOLE_RESPONSE, &mut concealed, &mut |name, text| {
             if self.was_secret(name) && !refers_to_store(text) {
                 self.conceal_text(name, text, store);
             }
@@ -143,7 +146,8 @@ impl Response<'_> {
         had_no_echo || was_known_secret
     }
 
-    /// Whether the attribute may be recorded in plain text, for example because a template uses it in a name, which AWS shows to everybody.
+    /// Whether the attribute may be recorded in plain text. For example, a template uses it in the name of a resource,
+    /// and AWS shows that name to everybody.
     fn may_stay_plain(&self, attribute: &str) -> bool {
         self.used.iter().any(|used| used.name == attribute && used.visibility == Visibility::Plain)
     }
@@ -160,14 +164,15 @@ impl Response<'_> {
 
 impl ResourceState {
     /// Calls `edit` for each plain-text credential in the `data` of this custom resource. A value that equals the
-    /// physical id or a property is skipped, because it is visible anyway.
+    /// physical id or a property is skipped, because it is visible anyway. Does nothing for a resource that is not
+    /// custom, or for CDK's `CfnJson`.
     pub(crate) fn edit_credentials(&self, data: &mut Value, mut edit: impl FnMut(&str, &mut String)) {
         if !schema::is_custom(self.type_name()) || self.type_name() == CFN_JSON {
             return;
         }
 
         let all_attributes = data.clone();
-        edit_texts("", data, &mut |name, text| {
+        edit_texts(WHOLE_RESPONSE, data, &mut |name, text| {
             if self.is_exposed_credential(name, text, &all_attributes) {
                 edit(name, text);
             }
@@ -188,7 +193,8 @@ impl ResourceState {
         !is_visible_anyway
     }
 
-    /// Returns the names and the values of the credentials that an earlier version of cdkd has recorded as attributes.
+    /// Returns the names and the values of the recorded attributes that are credentials in plain text, and are not
+    /// marked as public. An earlier version of cdkd may have recorded such attributes.
     pub fn exposed_credentials(&self) -> Vec<(String, String)> {
         let mut exposed = Vec::new();
         if schema::is_custom(self.type_name())
@@ -202,8 +208,8 @@ impl ResourceState {
         exposed
     }
 
-    /// Describes an attribute that is read through CloudFormation, which does not say whether the value is a secret. So the
-    /// recorded value decides how the next one is recorded.
+    /// Describes an attribute that cdkd reads through CloudFormation. CloudFormation does not say whether the value is
+    /// a secret. So the value on record decides how the attribute's next value is recorded.
     pub(crate) fn used_attribute(&self, logical_id: LogicalId, name: &str) -> UsedAttribute {
         let recorded = self.stored_attributes().and_then(|attributes| attributes.get(name));
         let texts = recorded.into_iter().flat_map(json::strings);
@@ -216,8 +222,12 @@ impl ResourceState {
         }
     }
 
-    /// Judges an attribute by its name and its recorded value. The cautious default is `IfVisible`, which records in plain text
-    /// only the parts that are visible elsewhere anyway.
+    /// Decides how the next value of an attribute is recorded, from its name and its recorded value:
+    ///
+    /// - `Secret` if it is a known secret, or looks like a credential and is not marked as public.
+    /// - `Plain` if CloudFormation manages the resource, and the value is already on record in plain text. An address
+    ///   or an empty text does not count.
+    /// - Otherwise `IfVisible`, which records in plain text only the parts that are visible elsewhere anyway.
     fn visibility_of_next_value(&self, name: &str, recorded: Option<&Value>) -> Visibility {
         if recorded.is_some_and(refers_to_known_secret) {
             return Visibility::Secret;
@@ -228,18 +238,19 @@ impl ResourceState {
         }
         let Some(recorded) = recorded else { return Visibility::IfVisible };
 
-        // An address (such as an ARN, a host or a URL) or an empty text was recorded in plain text only because it looked harmless. The
-        // next value may contain a password.
+        // An address (an ARN, a host or a URL) or an empty text was recorded in plain text only because it looked
+        // harmless. That says nothing about the next value, which may be a URL with a password.
         if json::strings(recorded).all(|text| text.is_empty() || is_address(text)) {
             return Visibility::IfVisible;
         }
 
         let was_plain = !json::strings(recorded).any(refers_to_store);
-        // A value that was recorded in plain text stays so only for a resource that is in a CloudFormation stack.
-        if was_plain && self.stack().is_some() { Visibility::Plain } else { Visibility::IfVisible }
+        let is_managed_by_cloudformation = self.stack().is_some();
+        if was_plain && is_managed_by_cloudformation { Visibility::Plain } else { Visibility::IfVisible }
     }
 
-    /// Sets the attributes from the concealed data of a response.
+    /// Sets the attributes from the `data` that `Response::conceal` has returned. For a response with `NoEcho`, it also
+    /// records where the response is stored.
     pub(crate) fn set_response_data(&mut self, mut data: Map<String, Value>) {
         if let Some(Value::String(kept_response)) = data.shift_remove(NO_ECHO) {
             let store = KeptResponse::parse(&kept_response).map(|kept| kept.store.to_owned());
@@ -250,7 +261,8 @@ impl ResourceState {
         }
         self.set_own_attributes(data);
 
-        // A credential that is still in plain text was left so on purpose, and is marked as public.
+        // `conceal` leaves a credential in plain text only on purpose, for example because a template uses it in a
+        // name. Such an attribute is marked as public, so that it does not count as exposed later.
         let already_public = self.cdkd_metadata().public_attributes.items().cloned();
         let public: Vec<String> =
             already_public.chain(self.exposed_credentials().into_iter().map(|(name, _)| name)).collect();

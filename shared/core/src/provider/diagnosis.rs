@@ -33,8 +33,13 @@ const MAX_PAGES: usize = 4;
 /// The margin for clocks that differ.
 const CLOCK_SKEW: Duration = Duration::from_secs(1);
 
-/// Matches what has to be masked in a log: signed URLs, HTTP credentials, values named like secrets, and responses with
-/// `NoEcho`.
+/// Matches what has to be masked in a log. Its groups capture the parts that stay readable:
+///
+/// - A line with `NoEcho: true` is masked as a whole, so group 1 is empty.
+/// - A signed URL loses its query. Group 2 is the `?`.
+/// - A value that is named like a secret, as in `password=…`, is masked. Group 3 is the name and the separator.
+/// - A URL loses its password. Group 4 is `://user:`, and group 5 is the `@`.
+/// - An HTTP credential is masked. Group 6 is the text before it, such as `Bearer`.
 static SENSITIVE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let signed_url = r#"(\?)[^\s"']*(?:X-Amz-|Signature=)[^\s"']*"#;
     // A colon without a quote before it or a space after it is part of an ARN or of an action.
@@ -72,6 +77,7 @@ pub async fn diagnose(
     let text = match code.as_str() {
         // The handler has just responded, so its last lines may not be in the log yet.
         "HandlerFailed" => handler_log(sources, intent, MAX_LOG_READS).await,
+        // The handler's time is up, so its log has had time to arrive, and one read is enough.
         "HandlerSilent" => handler_log(sources, intent, 1).await,
         _ if intent.type_name == ECS_SERVICE && intent.operation != Operation::Delete => {
             stop_reasons(sources, region, intent, progress.identifier.as_ref()).await
@@ -85,8 +91,7 @@ pub async fn diagnose(
 /// Masks sensitive values, and returns the last lines of the text, shortened.
 fn last_lines(text: &str) -> Vec<String> {
     let Some(sensitive) = SENSITIVE.as_ref() else { return Vec::new() };
-    // The groups of `SENSITIVE` capture what stays readable: group 5 is the `@` after a password in a URL, and the
-    // others precede the value. A group that has not matched is empty.
+    // Only group 5 of `SENSITIVE` follows the masked value. A group that has not matched is empty.
     let text = sensitive.replace_all(text, format!("${{1}}${{2}}${{3}}${{4}}${{6}}{MASK}${{5}}"));
     let lines: Vec<&str> =
         text.split(['\n', '\r']).map(str::trim_end).filter(|line| !line.is_empty()).collect();
@@ -126,6 +131,8 @@ struct HandlerFunctions {
     secret_arns: IndexSet<String>,
 }
 
+/// Reads the configuration of the handler, and of its inner function if it has one. If a read is refused, the function
+/// is taken to have the default log group and no secrets.
 async fn describe_functions(sources: &impl Sources, region: &Region, handler_arn: &str) -> HandlerFunctions {
     const MAX_FUNCTIONS: usize = 2;
 
@@ -154,8 +161,8 @@ fn log_group(function_arn: &str, configuration: &Value) -> String {
     format!("/aws/lambda/{name}")
 }
 
-/// Reads the logs up to `tries` times, until one has a complete invocation for this call. The log of an invocation that has not
-/// ended is returned only if nothing better appears.
+/// Reads the logs up to `tries` times, until one has an ended invocation for this call with some output. If there is
+/// none, it returns the output of an invocation that is still running. Returns `None` if a read is refused.
 async fn wait_for_log(
     sources: &impl Sources,
     region: &Region,
@@ -250,8 +257,10 @@ impl Invocation {
     }
 }
 
-/// Picks the invocation that has handled a call: the one that mentions the request id, or else the only one. In doubt
-/// it returns `None`, because another invocation may have logged secrets that this run cannot mask.
+/// Picks the invocation that has handled a call. That is the last one that mentions the call's request id. If none
+/// does, it is the only invocation in the log, unless that one logs another request.
+///
+/// In doubt the result is `None`, because another invocation may have logged secrets that this run cannot mask.
 fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
     let mut invocations = group_by_invocation(events);
     if let Some(index) = invocations.iter().rposition(|invocation| invocation.mentions_call(client_token)) {
@@ -349,14 +358,15 @@ fn invocation_id(message: &str, structured: &Value, text_prefix: &str, json_type
     }
 }
 
-/// Returns why the tasks of an ECS service have stopped that were started since the call.
+/// Returns why tasks of an ECS service have stopped. Only the tasks that were created since the call count.
 async fn stop_reasons(
     sources: &impl Sources,
     region: &Region,
     intent: &Intent,
     identifier: Option<&PhysicalId>,
 ) -> Option<String> {
-    // The identifier of a service is `<ARN>|<cluster>`. A failed create may have none.
+    // The identifier of a service is `<ARN>|<cluster>`. A failed create may have none, and then the names come from the
+    // desired properties.
     let identifier = identifier.or(intent.identifier.as_ref());
     let (service, cluster) = match identifier.and_then(|identifier| identifier.split_once('|')) {
         Some((arn, cluster)) => (arn.rsplit('/').next()?, cluster),

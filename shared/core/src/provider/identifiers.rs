@@ -14,8 +14,12 @@ use crate::schema::{self, TypeSchema};
 use crate::state::ResourceState;
 use crate::value::MASK;
 
-/// Returns the type and identifier of each physical resource of a state. Most have one, but an `AWS::IAM::Policy` has
-/// one per role. In a record before version 7, a state does not say which API has created the resource, and so which form its id has.
+/// Returns the type and the identifier of each physical resource of a state. Most states have one, but an
+/// `AWS::IAM::Policy` has one per role. A resource in a single-resource stack has the name of that stack as its
+/// identifier.
+///
+/// In a record before version 7, a state does not say which API has created the resource. The form of its physical id
+/// then has to be worked out.
 pub fn identifiers(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let mut identifiers = Vec::new();
     for (type_name, recorded) in identifiers_on_record(state) {
@@ -44,7 +48,8 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
     let type_name = state.type_name();
     let properties = state.properties();
 
-    // An expanded resource consists of parts. If the record does not list them, they follow from the properties.
+    // An *expanded* resource consists of parts, as an `AWS::IAM::Policy` consists of one inline policy per role. If
+    // another tool has created it, the record does not list the parts, and they follow from the properties.
     if !state.lists_parts()
         && let Some(parts) = schema::expand(type_name, properties)
     {
@@ -67,7 +72,8 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
     }
 }
 
-/// Returns the identifiers of a resource that only CloudFormation can manage. Normally that is the name of its stack.
+/// Returns the identifiers of a resource that CloudFormation manages, or whose type only CloudFormation supports.
+/// Normally that is the name of its stack.
 fn identifiers_outside_cloud_control(state: &ResourceState) -> Vec<String> {
     match state.stack() {
         // A wait condition is deleted with the stack of its handle, and has no physical resource of its own.
@@ -85,12 +91,14 @@ fn derived_identifier(state: &ResourceState) -> Option<PhysicalId> {
     // The model has the recorded properties and attributes.
     let model = state.model();
 
-    // The command line tool has not recorded the id of some security group rules, nor some ARNs.
+    // The command line tool has not recorded the id of some security group rules. Such a rule is identified by its
+    // properties instead.
     if model.get("Id").is_none()
         && let Some(rule) = deletes::rule_identifier(type_name, physical_id, state.properties())
     {
         return Some(rule.into());
     }
+    // Neither has the tool recorded some ARNs, such as that of an AppSync data source.
     if let Some(arn) = unrecorded_arn(state, &model) {
         return Some(arn.into());
     }
@@ -99,11 +107,14 @@ fn derived_identifier(state: &ResourceState) -> Option<PhysicalId> {
         return None;
     }
 
-    // The identifier comes from the tool's form of the id, from the model, or from the model together with the physical id.
     let schema = schema::lookup(type_name)?;
-    tool_identifier(state).or_else(|| schema::identifier(&schema, &model).map(Into::into)).or_else(|| {
-        schema::identifier_from_physical_id_and_model(&schema, physical_id, &model).map(Into::into)
-    })
+    if let Some(identifier) = tool_identifier(state) {
+        return Some(identifier);
+    }
+    // The model may have all parts of the identifier. Otherwise the physical id has to supply what is missing.
+    schema::identifier(&schema, &model)
+        .or_else(|| schema::identifier_from_physical_id_and_model(&schema, physical_id, &model))
+        .map(Into::into)
 }
 
 /// Returns the identifier for Cloud Control if the physical id of a resource state has a form that only the command
@@ -112,8 +123,11 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
     let type_name = state.type_name();
     let id = state.id();
     let parts: Vec<&str> = id.split('|').collect();
-    // `tool_id` describes the tool's form for a type, with a function that converts it. An `Unrelated` id is of no
-    // use, so the identifier comes from the recorded properties and attributes.
+    // `tool_id` describes the form that the tool uses for a type:
+    // - `Whole` is a single value, such as the ARN of a CloudTrail trail, of which Cloud Control wants the name.
+    // - `Parts` is a fixed number of values, such as `database|table`.
+    // - `Unrelated` does not contain the identifier, such as the name of a CodeCommit repository, whose id Cloud
+    //   Control wants. The identifier then comes from the recorded properties and attributes.
     match facts(type_name).migration.tool_id {
         Some(ToolId::Whole(convert)) if parts.len() == 1 => convert(id).map(Into::into),
         Some(ToolId::Parts(count, convert)) if parts.len() == count => {

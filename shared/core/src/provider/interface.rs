@@ -83,8 +83,9 @@ pub trait Provider {
         Box::pin(ready(Ok(None)))
     }
 
-    /// Returns the identifier of the existing resource that a create with these properties would overwrite. See
-    /// `direct_calls::has_existence_check`.
+    /// Returns the identifier of the existing resource that a create with these properties would overwrite. The creates
+    /// of some types do not refuse an existing resource, so a read has to precede them.
+    /// `direct_calls::has_existence_check` says which.
     fn find_existing<'a>(
         &'a self,
         _type_name: &'a ResourceType,
@@ -118,24 +119,29 @@ pub trait Provider {
         Box::pin(ready(true))
     }
 
-    /// Takes up a call of an earlier invocation, before it is polled or sent again.
+    /// Restores what the provider keeps in memory about a call that an earlier invocation has begun, such as that it is
+    /// for a wait condition. The lifecycle calls this before it polls the call or sends it again.
     fn resume<'a>(&'a self, _open: &'a Open) -> Pending<'a, ()> {
         Box::pin(ready(()))
     }
 
-    /// Drops what is left of a call whose outcome is stored.
+    /// Cleans up after a call has ended. For example, it deletes the response of a custom resource's handler from S3.
     fn forget<'a>(&'a self, _intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(ready(()))
     }
 
-    /// Ends all calls that only wait for signals, because the deploy has failed.
+    /// Ends all calls that only wait for signals, such as the create of a wait condition, because the deploy has
+    /// failed.
     fn stop_waiting(&self) -> Pending<'_, ()> {
         Box::pin(ready(()))
     }
 }
 
-/// Carries out a direct call: sends the requests that `next_action` asks for, one after the other, until the task ends or has
-/// to wait.
+/// Carries out a direct call: sends the requests that `next_action` asks for, one after the other, until the task ends
+/// or has to wait. `next_action` gets all responses so far, and derives the next request from them.
+///
+/// A task that has to wait returns `InProgress`. Its request token is a *checkpoint*, from which the next poll
+/// continues.
 ///
 /// `send_request` sends one request, and pauses first if its second argument is true. `now` returns the time.
 pub async fn call_service(
@@ -145,8 +151,8 @@ pub async fn call_service(
     now: impl Fn() -> Timestamp,
 ) -> ProviderResult<Progress> {
     let mut responses = Vec::new();
-    // `has_sent_change` says whether AWS has accepted a request of this call that is not a read.
-    // A task with a checkpoint continues a call of which an earlier poll has sent the first requests.
+    // This says whether AWS has accepted a request of this call that is not a read. With a checkpoint, an earlier poll
+    // has already sent such requests.
     let mut has_sent_change = task.checkpoint.is_some();
 
     loop {
@@ -154,6 +160,7 @@ pub async fn call_service(
             Next::Ask(request) => (request, false),
             Next::AskLater(request) => (request, true),
             Next::Done { identifier, model } => {
+                // A call that has ended is not polled, so it needs no request token.
                 return Ok(Progress {
                     request_token: String::new(),
                     status: Status::Success,

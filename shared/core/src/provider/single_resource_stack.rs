@@ -84,14 +84,16 @@ pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
         && schema::lookup(type_name).is_some_and(|schema| !schema.provisionable())
 }
 
-/// Returns the URL of the handle at which a wait condition looks for signals. CloudFormation accepts a handle only from the stack
-/// of the condition, so the condition is added to the stack of the handle, and is deleted with it.
+/// Returns the URL of the handle at which a wait condition looks for signals, or `None` for any other resource.
+///
+/// CloudFormation accepts a handle only from the condition's own stack. So a wait condition gets no stack of its own.
+/// It is added to the single-resource stack of its handle, and is deleted with that stack.
 pub fn handle<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if type_name == WAIT_CONDITION { properties["Handle"].as_str() } else { None }
 }
 
-/// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle. One that has stayed in an
-/// adopted CloudFormation stack, and so has an `Address` there, is not.
+/// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle. That is false
+/// for a wait condition that an adoption has left in the app's CloudFormation stack.
 pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
     handle(state.type_name(), state.properties()).is_some() && Address::from_state(state).is_none()
 }
@@ -148,8 +150,13 @@ pub(crate) fn leaves_nothing_to_delete(
             .is_some_and(|to_delete| to_delete.is_empty())
 }
 
-/// Whether a resource has to [stay](crate::references::unadopted) in its CloudFormation stack during an adoption.
-/// CloudFormation cannot import it, so it could never be given back.
+/// Whether a resource has to [stay](crate::references::unadopted) in its CloudFormation stack during an adoption. A
+/// later release could not give it back, because CloudFormation cannot import it. That holds for:
+///
+/// - a type that Cloud Control does not support, unless the resource leaves nothing in AWS, like a wait condition
+///   handle
+/// - a type that can be neither imported nor created a second time, such as `Custom::CrossRegionExportWriter`
+/// - a resource that needs a macro
 pub(crate) fn is_unadoptable(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     let exists_without_cloud_control =
         is_made_by_cloudformation(type_name) && !leaves_nothing_to_delete(type_name, physical_id, properties);
@@ -164,8 +171,9 @@ pub fn has_macro(properties: &Value) -> bool {
     properties[TRANSFORM].as_str().is_some_and(cloudformation_only::is_supported_macro)
 }
 
-/// Returns the fixed name of the stack, if EC2 instances refer to it, as with `cfn-signal`. cdkd keeps that name among
-/// the properties. Any other stack gets its name from [`name`].
+/// Returns the fixed name of the single-resource stack, if it has one. It has one if scripts on EC2 instances name the
+/// stack, as `cfn-signal --stack` does. cdkd keeps that name in the property `StackName`. Any other stack gets its name
+/// from [`name`].
 pub fn known_name<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if cloudformation_only::may_have_attributes(type_name) { properties[STACK_NAME].as_str() } else { None }
 }
@@ -247,15 +255,16 @@ fn build_outputs(
     properties: &Value,
 ) -> StackOutputs {
     let mut outputs = Map::new();
-    // The physical id of an API key contains the key, which no output may show.
-    if facts(&schema.type_name).identifier.parent_of_credential.is_none() {
+    // For an `AWS::AppSync::ApiKey`, `Ref` returns a text that contains the key, and no output may show that.
+    let has_credential_in_id = facts(&schema.type_name).identifier.parent_of_credential.is_some();
+    if !has_credential_in_id {
         let reference = json!({ "Value": { "Ref": logical_id } });
         outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
     }
 
     let mut secret_resources = Map::new();
     let can_cloud_control_read = schema.provisionable();
-    for (output_name, attribute) in attributes(schema) {
+    for (output_name, attribute) in output_and_attribute_names(schema) {
         if can_cloud_control_read || !has_get_att_attribute(schema, properties, &attribute) {
             continue;
         }
@@ -326,9 +335,13 @@ fn is_resource_attribute(name: &str) -> bool {
     ATTRIBUTES.contains(&name) || name == STACK_NAME
 }
 
-/// Returns the properties to put on record for a resource that somebody has deleted, so that the next deploy makes it again in its
-/// stack. Only the create-only properties and the resource attributes remain, so that the next plan is an update and no replacement.
-/// Returns `None` if the new one would have another identifier.
+/// Returns the properties to put on record for a resource that somebody has deleted by hand, while its stack still
+/// exists.
+///
+/// The updatable properties are dropped, so that the next deploy sees a change and makes the resource again. The
+/// create-only properties and the resource attributes remain, so that this change is an update and no replacement.
+///
+/// Returns `None` if the new resource would get another identifier.
 pub fn properties_after_manual_delete(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
     if facts(&schema.type_name).cloudformation.is_made_again_with_new_id {
         return None;
@@ -347,9 +360,11 @@ pub fn properties_to_recreate(schema: &TypeSchema, properties: Value, identifier
     properties
 }
 
-/// Returns the patch that reverts drift of the `live` resource. CloudFormation would not revert it, because it does nothing while its
-/// template stays the same. The result has the operations of `patch` that would change the resource, except those on resource
-/// attributes and on the settings of a macro, which only CloudFormation understands.
+/// Returns the patch with which Cloud Control reverts drift of the `live` resource. CloudFormation would not revert the
+/// drift, because it does nothing while its template stays the same.
+///
+/// The result has the operations of `patch` that would change the live resource. Operations on resource attributes and
+/// on the settings of a macro are left out, because only CloudFormation understands them.
 pub fn drift_revert_patch(patch: &Value, live: &Value) -> Value {
     let operations = patch.as_array().into_iter().flatten();
     operations.filter(|operation| reverts_drift(operation, live)).cloned().collect()
@@ -400,7 +415,7 @@ pub fn made_by(mark: &str) -> String {
 }
 
 /// Returns the output name and the attribute name of each attribute of a type.
-fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
+fn output_and_attribute_names(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
     let from_schema = schema.read_only.iter().map(|path| path.segments().join("."));
     let from_facts = facts(&schema.type_name).attributes.more_attributes.iter();
     let attribute_names = from_schema
@@ -419,7 +434,8 @@ pub fn without_refused_output(mut template: Value, message: &str) -> Option<Valu
     Some(template)
 }
 
-/// Whether a resource with these properties has an attribute.
+/// Whether a resource with these properties has an attribute. For example, an `AWS::FSx::FileSystem` has a
+/// `LustreMountName` only if its `FileSystemType` is `LUSTRE`.
 fn has_get_att_attribute(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
     let conditional = facts(&schema.type_name)
         .attributes
@@ -440,7 +456,8 @@ fn is_secret(type_name: &ResourceType, attribute: &str) -> bool {
     schema::minted_secrets(type_name).contains(&attribute)
 }
 
-/// Returns an attribute of a resource in a single-resource stack that is a secret. The record has a dynamic reference to it.
+/// Returns the secret behind an attribute of a resource that CloudFormation manages. The record has a dynamic reference
+/// to that secret. Returns `None` if the attribute is not a secret that AWS has generated.
 pub(crate) fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret> {
     if state.stack().is_none() || !is_secret(state.type_name(), attribute) {
         return None;
@@ -454,10 +471,10 @@ pub(crate) fn secret_attribute(state: &ResourceState, attribute: &str) -> Option
 pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<String, Value> {
     // A nested attribute such as `Endpoint.Address` is stored under that whole name, where `Fn::GetAtt` finds it too.
     let reference = reference_output(&schema.type_name).to_owned();
-    let attributes = attributes(schema).chain([(reference, REFERENCE.to_owned())]);
+    let names = output_and_attribute_names(schema).chain([(reference, REFERENCE.to_owned())]);
 
     let mut values = Map::new();
-    for (output_name, attribute) in attributes {
+    for (output_name, attribute) in names {
         let Some(output) = outputs.get(&output_name) else { continue };
         let value = match output.as_str() {
             // The output has the ARN of the secret, and the record gets a dynamic reference to it.

@@ -39,7 +39,8 @@ pub fn check_releasable(
     records: &BTreeMap<StackPath, Record>,
     revision: &Revision,
 ) -> Result<()> {
-    // The root stack has the empty path. Its record lists the resources that the last deploy has yet to delete.
+    // The root stack has the empty path. Its record lists the resources that the last deploy has yet to delete, for
+    // the nested stacks too.
     let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
     // Only tests switch a safeguard off.
     if !Safeguard::CheckBeforeRelease.is_on() {
@@ -162,9 +163,13 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
     Ok(())
 }
 
-/// Returns an error for each custom resource that must not be created a second time, because its handler is known to do
-/// harm, or because it has a *drawn name*: a value that the handler may generate differently the second time, and that
-/// [names another resource or is a secret](drawn_names).
+/// Returns the errors for the custom resources that must not be created a second time. CloudFormation cannot import a
+/// custom resource, so a release creates it again. That is refused in two cases:
+///
+/// - The handler is known to do harm in a second create.
+/// - The resource has a *drawn name*: a value that the handler may generate differently the second time, and that
+///   [names another resource or is a secret](drawn_names). For example, a bucket is named after a random suffix that
+///   the handler returns, and a new suffix would replace the bucket.
 ///
 /// `stacks` has the release plan and the record of each stack. `foreign_reads` are the values that other stacks read
 /// from them. `accepted` names the resources whose second create the user has accepted with `--recreate`.
@@ -242,8 +247,9 @@ fn refusals_of_second_create(
 
 /// Returns an error for each resource whose servers would get different user data, unless `accepted` names it.
 ///
-/// The old user data cannot stay. It names a *single-resource stack*, a CloudFormation stack through which cdkd
-/// manages one resource. The release deletes that stack, so a new server could not get its configuration from it.
+/// For example, the user data of an instance runs `cfn-init` with the name of a *single-resource stack*, a
+/// CloudFormation stack through which cdkd manages one resource. The release deletes that stack, so a new server could
+/// not get its configuration from it. The user data therefore has to change.
 pub fn obstacles_of_new_user_data(plan: &HandBack, accepted: &[String]) -> Vec<Error> {
     let mut errors = Vec::new();
     for resource in plan.recreated_servers() {
@@ -297,7 +303,9 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hi
 
 /// Whether a recorded value is masked, or has a reference to a secret.
 fn has_secret(value: &Value) -> bool {
-    *value == MASK || !lift(value, None).secrets().is_empty()
+    // Without notes on where the secrets are, `lift` finds them by their dynamic references.
+    let secret_notes = None;
+    *value == MASK || !lift(value, secret_notes).secrets().is_empty()
 }
 
 fn is_value_of_a_property(state: &ResourceState, value: &Value) -> bool {
@@ -323,9 +331,14 @@ fn refers_to_attribute_store(value: &Value) -> bool {
     json::strings(value).any(|text| attribute_store::store_named_in(text).is_some())
 }
 
-/// Describes a resource or an export that is in the record but not in the template, or the reverse. The template is
-/// not evaluated, so differences that depend on a condition or a transform are accepted. So are the resources that the last
-/// successful deploy has yet to delete (`is_left_over`).
+/// Describes the first difference between the record and the template of the last successful deploy:
+///
+/// - The record has a resource or an export that the template lacks.
+/// - A later deploy has replaced a resource, and has not finished.
+/// - The template has a resource that the record lacks.
+///
+/// The template is not evaluated, so a difference that a condition or a transform may explain is accepted. So is a
+/// resource that the last successful deploy has yet to delete (`is_left_over`).
 fn describe_difference(
     record: &Record,
     template: &Value,
@@ -345,7 +358,8 @@ fn describe_difference(
     }
 
     for (address, pending_delete) in record.pending_resources() {
-        // A pending delete beside a live resource shows a replacement, unless a failed create has left it (tainted).
+        // A *pending delete* is an old physical resource that waits for the clean-up. If a live resource has the same
+        // address, it has replaced the old one. The exception is a tainted resource, which a failed create has left.
         let was_replaced = record.view(address).is_some() && Taint::from_state(pending_delete).is_none();
         // The list of leftovers has one address, such as `Queue#`, for all pending deletes of a resource.
         if was_replaced && !is_left_over(&address.all_pending_deletes()) {
@@ -374,7 +388,8 @@ fn describe_undeclared_exports(record: &Record, template: &Value) -> Option<Stri
         .filter(|export| declared_export_names.iter().all(|name| name != export))
         .collect();
 
-    // An export name that is an expression cannot be compared. Each such name may account for one unlisted export.
+    // An export name that is an expression, such as `Fn::Sub`, cannot be compared. Each such name may account for one
+    // recorded export that was not found in the template.
     let computed_count = declared_export_names.iter().filter(|name| !name.is_string()).count();
     if unlisted.len() <= computed_count {
         return None;
