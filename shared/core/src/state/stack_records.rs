@@ -22,14 +22,17 @@ use crate::name::RecordKey;
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackRecords {
     root: RecordKey,
-    /// The record of the root, with the resource states and pending deletes of the whole tree.
+    /// The working copy of the root's record, which the run changes. It has the resource states and pending deletes of
+    /// the whole tree.
     pub record: Record,
-    /// The records of the nested stacks, by path. [`Self::sync`] updates their states and pending deletes.
+    /// The working copies of the records of the nested stacks, by path. [`Self::sync`] copies their resource states and
+    /// pending deletes from `record`.
     nested: BTreeMap<StackPath, Record>,
-    /// All records as they are stored in S3, by path.
+    /// All records as they are stored in S3, by path. `writes` compares the working copies with them.
     stored: BTreeMap<StackPath, Record>,
-    /// Whether all records had valid checksums when they were read, or `switch_to` has named a new revision since. Only then are the
-    /// checksums renewed, so that a change by another tool stays detectable until the next revision is published.
+    /// Whether all records had valid checksums when they were read, or `switch_to` has named a new revision since. Only
+    /// then does `writes` renew the checksums. For example, the npm tool `cdkd` has deployed the stack, so the revision
+    /// no longer describes it. A renewed checksum would hide that.
     is_intact: bool,
 }
 
@@ -70,7 +73,8 @@ impl StackRecords {
         self.is_intact = true;
     }
 
-    /// Whether the stored records differ from `earlier`, ignoring the revision and the bookkeeping of where values come from.
+    /// Whether the stored records differ from `earlier` in more than the fields that `without_bookkeeping` clears. For
+    /// example, a run that has only named a new revision has not changed the stack.
     pub fn differs_besides_revision(&self, earlier: &BTreeMap<StackPath, Record>) -> bool {
         if !earlier.keys().eq(self.stored.keys()) {
             return true;
@@ -126,8 +130,8 @@ impl StackRecords {
 
     /// Returns the writes and deletes that bring S3 up to date, in the order in which they must be made.
     ///
-    /// With `rewrite_all`, unchanged records are written too. Each write is conditional on the `ETag` of the record, so
-    /// a delayed write of an earlier lock owner then fails.
+    /// With `rewrite_all`, unchanged records are written too. An earlier owner of the lock may still have a write under
+    /// way. That write is conditional on the old `ETag` of its record, and so fails once the record is rewritten.
     pub fn writes(&mut self, rewrite_all: bool) -> Vec<Write> {
         self.sync();
         let mut root_record = extract(&self.record, &StackPath::ROOT, self.record.clone());
@@ -171,18 +175,20 @@ impl StackRecords {
             Some(stored) => rewrite_all || !stored.has_same_content(record),
             // The first record of the root is written only if it has any content.
             None if path.is_root() => !record.has_same_content(&Record::new(&self.root)),
+            // A nested stack that the run has added and removed again needs no record.
             None => reachable.contains(path),
         }
     }
 
     /// Whether an unreachable nested stack has a record in S3 that can be deleted.
     fn may_delete_unreachable(&self, path: &StackPath) -> bool {
+        // An unreachable stack is still a resource of its parent if one of its ancestors was removed and retained.
         let is_resource_of_parent = self.record.resource(path).is_some();
         if is_resource_of_parent || !self.stored.contains_key(path) {
             return false;
         }
-        // Only an empty record is deleted. An earlier version of cdkd may have journaled that a nested stack is
-        // retained, and the record of that stack then keeps its resources.
+        // An earlier version of cdkd may have removed a nested stack from its parent, and retained the resources of
+        // that stack. The record of the stack still lists these resources, so only an empty record is deleted.
         self.nested.get(path).is_some_and(Record::is_empty)
     }
 
@@ -230,7 +236,11 @@ impl StackRecords {
     }
 }
 
-/// Returns a copy of a record without its revision, its checksum and the fields that track where values come from.
+/// Returns a copy of a record without the fields that can change although the stack in AWS does not:
+///
+/// - The checksum.
+/// - The fields that track where values come from, and on which stacks this stack depends.
+/// - The revision, and the fields of `deploy` that are set when a revision is published.
 fn without_bookkeeping(record: &Record) -> Record {
     let mut record = record.clone();
     record.checksum.set(None);

@@ -3,9 +3,11 @@
 //!
 //! Such a resource is deployed in a *single-resource stack*: a CloudFormation stack that cdkd makes for this resource alone
 //! ([`crate::provider::single_resource_stack`]). Here, an *attribute* is a key beside `Properties`, and not a value of `Fn::GetAtt`.
-//! The attributes that the resource needs in that stack, such as `UpdatePolicy`, are copied into its properties.
-//! So their references become dependencies, and a changed attribute is planned like a changed property. For example, an Auto Scaling
-//! group with a rolling update gets the property `UpdatePolicy`.
+//!
+//! The attributes that the resource needs in that stack are copied into its properties. For example, an Auto Scaling
+//! group with a rolling update gets the property `UpdatePolicy`. A reference in that policy then becomes a dependency,
+//! and a changed policy is planned like a changed property. A *part* of a policy is one of its keys, such as
+//! `AutoScalingRollingUpdate`.
 //!
 //! `Template::parse` first calls `copy_macros_into_properties`. Then it calls `copy_attributes_into_properties`, or `remove_attributes`
 //! if the template is marked with `BY_CLOUDFORMATION`. The other functions answer questions about the result.
@@ -37,7 +39,8 @@ pub const TRANSFORM: &str = "Transform";
 /// have them, and the next deploy adds them as a change.
 pub(crate) const BY_CLOUDFORMATION: &str = "cdkd:by-cloudformation";
 
-/// The property that fixes the name of the single-resource stack. A resource gets it if scripts on instances use that name.
+/// The property that fixes the name of the single-resource stack. A resource gets this property if its instances run
+/// `cfn-init` or `cfn-signal`, because these commands have to name the stack.
 pub(crate) const STACK_NAME: &str = "StackName";
 
 /// How the names of single-resource stacks begin. The role of the Lambda function that deploys them may only change stacks with such names.
@@ -45,16 +48,20 @@ pub(crate) const STACK_PREFIX: &str = "cdkd-resource-";
 
 /// Whether resources of this type can have any of the [`ATTRIBUTES`] among their properties.
 pub(crate) fn may_have_attributes(type_name: &ResourceType) -> bool {
-    // `facts` has what cdkd knows about a type beyond its schema.
-    let facts = facts(type_name);
-    facts.cloudformation.acts_on_any_policy
-        || facts.cloudformation.may_wait_for_signals
-        || facts.cloudformation.has_user_data_of_group
-        || !facts.cloudformation.update_policies.is_empty()
-        || facts.cloudformation.needed_macro.is_some()
+    let features = &facts(type_name).cloudformation;
+
+    // For example, a Lambda alias shifts its traffic by an `UpdatePolicy`.
+    let may_have_policies = features.acts_on_any_policy || !features.update_policies.is_empty();
+    // For example, an instance waits for `cfn-signal`, and a launch template has `Metadata` for `cfn-init`.
+    let may_serve_instances = features.may_wait_for_signals || features.has_user_data_of_group;
+    // For example, the rotation of a secret needs a `Transform`.
+    let may_need_macro = features.needed_macro.is_some();
+
+    may_have_policies || may_serve_instances || may_need_macro
 }
 
-/// Returns each property that needs a macro, with the prefix that the names of all versions of the macro share.
+/// Returns each property that needs a macro, with the prefix that the names of all versions of the macro share. For
+/// example, `HostedRotationLambda` needs a macro whose name begins with `AWS::SecretsManager-`.
 fn properties_and_macro_prefixes() -> impl Iterator<Item = (&'static str, &'static str)> {
     resource_types::all().filter_map(|facts| facts.cloudformation.needed_macro)
 }
@@ -90,7 +97,8 @@ pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
     None
 }
 
-/// Returns the property for which a resource needs a macro that its template does not have, and the name of the macro to declare.
+/// Returns a property that needs a macro which the template does not declare, and the name of the newest version of
+/// that macro. Returns `None` if the resource lacks no macro.
 pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'static str)> {
     const NEWEST_MACRO_VERSIONS: [&str; 2] = ["AWS::SecretsManager-2024-09-16", "AWS::Serverless-2016-10-31"];
 
@@ -109,7 +117,7 @@ pub fn has_copied_attributes(type_name: &ResourceType, properties: &Value) -> bo
     may_have_attributes(type_name) && ATTRIBUTES.iter().any(|name| properties.get(name).is_some())
 }
 
-/// Whether cdkd does what a part of an `UpdatePolicy` or a `CreationPolicy` says.
+/// Whether cdkd does what a part of a policy says. `attribute` is `UpdatePolicy` or `CreationPolicy`.
 pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> bool {
     // `AutoScalingScheduledAction` keeps an update from resetting the size of a group. cdkd never resets it, because it sends only what
     // has changed in the template.
@@ -117,8 +125,8 @@ pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> 
         return true;
     }
 
-    // `copy_attributes_into_properties` has already copied the policies that a single-resource stack will carry out. So
-    // nothing carries out a part that is not among the properties.
+    // A part is carried out only by a single-resource stack. If the resource gets such a stack,
+    // `copy_attributes_into_properties` has already copied the whole policy into the properties.
     resource.properties[attribute].get(part).is_some()
 }
 
@@ -168,7 +176,9 @@ pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId
     }
 }
 
-/// Whether a resource has a policy that only CloudFormation can carry out.
+/// Whether a resource has a policy that only CloudFormation can carry out. For most types, only certain parts of the
+/// `UpdatePolicy` count, such as `UseOnlineResharding`. For a fleet that its policies start and stop
+/// (`acts_on_any_policy`), every policy counts.
 fn has_cloudformation_only_policy(resource: &Resource) -> bool {
     let features = &facts(&resource.type_name).cloudformation;
     let has_any_policy = has_parts(&resource.update_policy) || has_parts(&resource.creation_policy);
@@ -178,7 +188,7 @@ fn has_cloudformation_only_policy(resource: &Resource) -> bool {
     features.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())
 }
 
-/// Whether a policy is set and not empty. A *part* is one of its keys, such as `AutoScalingRollingUpdate`.
+/// Whether a policy is set and not empty.
 fn has_parts(policy: &Value) -> bool {
     policy.as_object().is_some_and(|parts| !parts.is_empty())
 }

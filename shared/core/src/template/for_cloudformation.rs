@@ -66,26 +66,31 @@ pub fn is_retained(template: &Value) -> bool {
     })
 }
 
-/// Whether an adoption has given CloudFormation this template.
+/// Whether an adoption has given CloudFormation this template, which shows in the policies that `retained` has saved.
 pub fn is_being_adopted(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
     resources.any(|resource| resource["Metadata"][ORIGINAL_POLICIES].is_object())
 }
 
-/// Whether a change set lists a property although its value stays the same. `cause` is the change set's reason for listing it.
+/// Whether a change set lists a property although its value stays the same. `cause` is the parameter or resource
+/// because of which the change set lists the property.
+///
+/// For example, an adoption has pinned the parameter `Image`. The change set lists `ImageId`, because the property now
+/// refers to the pin, although the pin has the deployed value.
 pub fn is_no_change(template: &Value, logical_id: &str, property: &str, cause: Option<&str>) -> bool {
     if macros::is_regenerated_template_url(template, logical_id, property) {
         return true;
     }
 
-    // The template comes from CloudFormation, which returns letters outside ASCII as question marks. So a `?` may stand
-    // for such a letter, and deploying it would be a real change, whatever the cause.
+    // The template comes from CloudFormation, which returns `Müller` as `M?ller`. Deploying that text would be a real
+    // change. So a property with a `?` is never excused by its cause.
     let may_be_garbled = template["Resources"][logical_id]["Properties"][property].to_string().contains('?');
     let has_harmless_cause = cause.is_some_and(|cause| pins::is_pin_or_resource(template, cause));
     has_harmless_cause && !may_be_garbled
 }
 
-/// What protects a stack of CloudFormation. An adoption changes it, and keeps it in the template so that it can be put back.
+/// The stack policy and the termination protection of a CloudFormation stack. An adoption changes them, and saves the
+/// earlier settings in the template so that they can be put back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StackProtection {
@@ -155,8 +160,8 @@ fn save_policies(resource: &mut Value) {
     resource["Metadata"][ORIGINAL_POLICIES] = Value::Object(policies);
 }
 
-/// Returns a template in which these outputs have literal values. Each pair has the name of an output and its value.
-/// An output that is no function call stays as it is.
+/// Returns a template in which these outputs have literal values. Each pair has the name of an output and its value. An
+/// adoption does this for the outputs that the proxy stack keeps. An output that is no function call is not changed.
 pub fn with_literal_outputs<'o>(
     template: &Value,
     outputs: impl IntoIterator<Item = (&'o str, &'o str)>,
@@ -172,7 +177,8 @@ pub fn with_literal_outputs<'o>(
     template
 }
 
-/// Reverts the edits of an adoption. The [pins] stay, because resources might change without them.
+/// Reverts the edits of an adoption. The [pins] are not removed. Without them, CloudFormation would read Parameter
+/// Store again, and might replace an instance because there is a newer image.
 pub fn original(template: &Value) -> Value {
     let mut template = probes::without(template);
     take_metadata(&mut template, ORIGINAL_PROTECTION);

@@ -1,9 +1,15 @@
 //! Finds the uses of an attribute that would not work if its value were replaced by a dynamic reference.
 //!
-//! The planning of a stack asks for them when it decides whether and how an attribute can be treated as a secret.
+//! cdkd may keep an attribute of a custom resource in Secrets Manager, and record only a dynamic reference to it
+//! (`secrets/attribute_store.rs`). Two uses in a template need special care then:
 //!
-//! There are two such uses: `Fn::Split` would split the reference instead of the value, and one dynamic reference
-//! cannot be part of another. The search compares the JSON text of expressions, so it may report a use that is none.
+//! - `Fn::Split` would split the reference instead of the value. So cdkd has to know the delimiters, and keeps each
+//!   part of the value by itself.
+//! - The attribute may be the name in another dynamic reference, as in `{{resolve:secretsmanager:${Db.SecretName}}}`.
+//!   One reference cannot contain another, so such an attribute has to remain plain text.
+//!
+//! The search looks for the name of the attribute in the JSON text of expressions. So it may report too much: the
+//! search for `Db.Name` also finds `Db.NameSuffix`.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +29,8 @@ pub(crate) struct AttributeUses {
 }
 
 impl AttributeUses {
-    /// Searches the stack of the resource. If that passes the attribute to a nested stack, all stacks of the tree are searched.
+    /// Searches the template of the stack that has the resource. If that stack passes the attribute to a nested stack,
+    /// the templates of all other stacks of the tree are searched too.
     pub fn find(tree: &StackTree<'_>, address: &ResourceAddress, attribute: &str) -> Self {
         let (owning_path, logical_id) = address.parts();
         let spellings = Spellings {
@@ -33,7 +40,8 @@ impl AttributeUses {
 
         let mut uses = Self::default();
         let Ok(owning_stack) = tree.stack(&owning_path) else { return uses };
-        uses.search(&owning_stack.template, &spellings, &|text| spellings.occur_in(text));
+        let names_attribute = |split_input: &str| spellings.occur_in(split_input);
+        uses.search(&owning_stack.template, &spellings, &names_attribute);
 
         let is_passed_on = owning_stack
             .nested_resources()
@@ -42,12 +50,13 @@ impl AttributeUses {
             return uses;
         }
 
-        // The parameter that receives the attribute may be a list, whose value is split at commas without an
-        // `Fn::Split`.
+        // The parameter that receives the attribute may be a `CommaDelimitedList`, whose value is split at commas
+        // without an `Fn::Split`.
         uses.delimiters.insert(",".to_owned());
         for (path, stack) in tree.stacks() {
             if *path != owning_path {
-                // In another stack, any parameter may carry the attribute.
+                // The search does not track which parameter receives the attribute. So in another stack, every
+                // `Fn::Split` of a parameter counts.
                 uses.search(&stack.template, &spellings, &|text| {
                     mentions_any_parameter(text, &stack.template)
                 });
@@ -56,7 +65,8 @@ impl AttributeUses {
         uses
     }
 
-    /// Adds the uses in one template. `may_contain_attribute` gets the JSON text of the input of an `Fn::Split`.
+    /// Adds the uses in one template. `may_contain_attribute` gets the JSON text of the value that an `Fn::Split`
+    /// splits, and says whether that value may contain the attribute.
     fn search(
         &mut self,
         template: &Template,

@@ -1,13 +1,18 @@
 //! Finds the values of custom resources that other resources use as names or credentials.
 //!
 //! A handler may *draw* a new random value whenever it is asked to create its resource. For example, a bucket has
-//! `"BucketName": {"Fn::GetAtt": ["Suffix", "Name"]}`. If the custom resource `Suffix` is created a second time, the name may change,
-//! and CloudFormation would replace the bucket. Such a second create happens when cdkd releases a stack to CloudFormation, so the checks
-//! of a release use this search. An adoption uses it too, to leave these custom resources in the CloudFormation stack
-//! until they change.
+//! `"BucketName": {"Fn::GetAtt": ["Suffix", "Name"]}`. If the custom resource `Suffix` is created a second time, the
+//! name may change, and CloudFormation would replace the bucket. Such a value is called a *drawn name*, even if it is a
+//! password. A template does not show whether a handler really draws, so nearly every custom resource counts.
 //!
-//! The search starts at create-only properties, at credentials, and at outputs that other stacks read. From there it follows references
-//! back to custom resources, also through nested stacks and exports.
+//! The search has two callers:
+//!
+//! - A release hands a stack to CloudFormation, which creates the custom resources a second time. The checks of the
+//!   release look for drawn names first.
+//! - An adoption leaves the custom resources with drawn names in the CloudFormation stack until they change.
+//!
+//! The search starts at create-only properties, at credentials, and at outputs that other stacks read. From there it
+//! follows references back to custom resources, also through nested stacks and exports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,14 +29,14 @@ use crate::template::syntax::sub::SubPart;
 /// Templates by the names of their stacks. A nested stack is called `Parent~LogicalId`.
 pub type Templates<'t> = BTreeMap<String, &'t Value>;
 
-/// A value of a custom resource on which a credential or a create-only property depends. An output that other stacks read counts too,
-/// because their templates cannot be searched.
+/// A value of a custom resource on which a credential or a create-only property depends. A value in an output counts
+/// too, if a stack reads that output whose template cannot be searched (a [`ForeignRead`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrawnName {
     pub source: Source,
     /// What a newly drawn value would do, as the end of a sentence, such as "would overwrite `Password` of `User`".
     pub consequence: String,
-    /// Whether it becomes the value of a secret or a password.
+    /// Whether the drawn value becomes a credential, such as the `MasterUserPassword` of a database.
     pub is_secret: bool,
 }
 
@@ -49,8 +54,11 @@ pub struct Source {
     pub attribute: Option<String>,
 }
 
-/// Returns each drawn value once. `must_stay` gets a stack and a logical id, and says whether that resource has to stay the same.
-/// The search starts only at the properties of those resources, and at the `foreign_reads`.
+/// Returns each drawn value once, with the first use that is found.
+///
+/// `must_stay` gets a stack and a logical id, and says whether that resource has to stay the same. For example, a
+/// resource that a release creates again anyway may as well get a new name. The search starts only at the properties of
+/// the resources that must stay, and at the `foreign_reads`.
 pub fn find(
     templates: &Templates<'_>,
     foreign_reads: &[ForeignRead],
@@ -124,7 +132,8 @@ fn drawn_names_in_foreign_read(search: &mut Search<'_>, read: &ForeignRead) -> V
     drawn_names
 }
 
-/// Returns the credentials that a resource sets, at any depth. Environment variables are skipped, because they only pass one on.
+/// Returns the properties at any depth whose names point to a credential, such as `MasterUserPassword`, with their
+/// expressions. Environment variables are skipped, because they only pass a credential on and do not set it.
 fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
     if let Value::Array(items) = properties {
         return items.iter().flat_map(credentials_in).collect();
@@ -144,11 +153,12 @@ fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
     found
 }
 
-/// Returns the values of custom resources that other custom resources get as properties. A receiving resource is skipped if a second
-/// `Create` request for it is known to be harmless.
+/// Returns the values of custom resources that other custom resources get as properties. A receiving resource is
+/// skipped if a second `Create` request for it is known to be harmless.
 ///
-/// An adoption leaves these sources in CloudFormation too, because a custom resource that stays there can get a hidden
-/// value only from another one that stays there.
+/// For example, `Token` returns a value with `NoEcho`, and the custom resource `Webhook` has that value as a property.
+/// If an adoption leaves `Webhook` in CloudFormation, only CloudFormation can pass the hidden value on. So the adoption
+/// leaves `Token` there too.
 pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
     let mut search = Search::new(templates);
 
@@ -185,7 +195,7 @@ fn expression_at<'v>(properties: &'v Value, path: &PropertyPath) -> &'v Value {
 /// Follows expressions back to their sources, also through parameters, outputs and exports.
 struct Search<'t> {
     templates: &'t Templates<'t>,
-    /// The sources that have been visited. They stay across all visits, so each is reported only for its first use.
+    /// The sources that have been visited. The set is never cleared, so each source is reported only for its first use.
     seen_sources: BTreeSet<Source>,
     /// The outputs that have been visited, as pairs of stack name and output name.
     seen_outputs: BTreeSet<(String, String)>,
@@ -249,7 +259,8 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Visits the outputs that may be exported under the `imported` name. A computed name, on either side, matches every name.
+    /// Visits the outputs that may be exported under the `imported` name. The search evaluates nothing. So if the
+    /// import or the export builds its name with a function such as `Fn::Sub`, the names are assumed to match.
     fn visit_export(&mut self, imported: &Value) {
         for (stack, template) in self.templates {
             for (name, output) in entries_of(&template["Outputs"]) {
@@ -292,9 +303,11 @@ impl<'t> Search<'t> {
                 self.visit_output(&nested_name(stack, logical_id), attribute.trim_start_matches("Outputs."));
             }
             Some(type_name) if schema::is_custom(type_name) => {
-                // `CfnJson` and the companions (CDK's helpers that work on another resource) only repeat their properties, and draw
-                // nothing.
-                if type_name != CFN_JSON && companion(type_name).is_none() {
+                // `CfnJson` only repeats its properties, and so do companions, such as the custom resource that empties
+                // a bucket. Neither draws a value. But the properties of any custom resource may come from another
+                // custom resource, so the search goes on.
+                let may_draw_values = type_name != CFN_JSON && companion(type_name).is_none();
+                if may_draw_values {
                     self.found.push(source);
                 }
                 self.visit(stack, &resource["Properties"]);

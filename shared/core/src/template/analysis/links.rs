@@ -30,25 +30,28 @@ pub struct Links {
     pub output_producers: BTreeSet<RecordKey>,
     /// The stacks of other accounts whose outputs it reads.
     pub output_producers_in_other_accounts: BTreeSet<(Account, RecordKey)>,
-    /// The names of the SSM parameters that it creates.
+    /// The names of the SSM parameters that the stack creates. Another stack may have the same name in
+    /// `read_parameters`, and then depends on this stack.
     pub created_parameters: BTreeSet<String>,
     /// The names of the SSM parameters that it reads, through parameters of SSM types or through dynamic references.
     pub read_parameters: BTreeSet<String>,
 }
 
-/// Returns the links of a template, as far as `sources` allow.
+/// Returns the links of a template, as far as the parameter values in `sources` allow.
 ///
-/// Some parameters may get their values from the record, which is not read yet. A name that depends on such a
-/// parameter is left out. If a condition depends on one, the links with all conditions true and those with all false are returned,
-/// because an unnecessary link only delays a stack, while a missing link may deploy it too early.
+/// A parameter may get its value from the record of the last deploy, which is not read yet. That has two effects:
+///
+/// - An export name or import name that depends on such a parameter is left out.
+/// - If a condition depends on such a parameter, the links are collected twice: with all conditions true, and with all
+///   false. An unnecessary link only delays a stack, while a missing link may deploy it too early.
 ///
 /// Errors of the template are ignored here, because [`crate::template::check()`] reports them.
 pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoParameters) -> Links {
     let bound = bind(template, &with_unknown_parameters(template, sources)).unwrap_or_default();
     let mut links = Links::default();
 
-    // The value given for a template parameter of an SSM type is the name of an SSM parameter, and `fetched` has these
-    // names. A version may follow the name, as in `/path/name:3`.
+    // For a template parameter of a type such as `AWS::SSM::Parameter::Value<String>`, the user gives the name of an
+    // SSM parameter. `fetched` has these names. A version may follow the name, as in `/path/name:3`.
     let ssm_names = bound.fetched.values().filter_map(|name| name.split(':').next());
     links.read_parameters.extend(ssm_names.map(str::to_owned));
     for resource in template.resources.values() {
@@ -71,8 +74,8 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     links
 }
 
-/// Returns the sources with an unknown value for each parameter that has no other value, so that `bind` does not
-/// refuse it as missing. The unknown values go into `passed`, because only that source can hold them.
+/// Returns the sources with an unknown value for each parameter that has no other value, so that `bind` does not refuse
+/// the parameter as missing. The unknown values go into `passed`, because no other source can hold a `Node`.
 fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> ParameterSources {
     let mut sources = sources.clone();
     for (name, parameter) in &template.parameters {
@@ -88,7 +91,8 @@ fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> P
 }
 
 impl Links {
-    /// Adds the SSM parameters to which dynamic references point.
+    /// Adds the SSM parameters to which dynamic references point, such as `/app/url` for `{{resolve:ssm:/app/url:3}}`.
+    /// References to `ssm-secure` are not included.
     fn add_ssm_references(&mut self, value: &Value) {
         let references = strings(value).flat_map(|text| text.split("{{resolve:ssm:").skip(1));
         let names = references.filter_map(|rest| rest.split([':', '}']).next());
@@ -155,10 +159,12 @@ impl Links {
     }
 }
 
-/// Evaluates the name of an export or of an SSM parameter, which the output or the resource `owner` declares. Returns `None` unless it is
-/// known before the deploy.
+/// Evaluates the name of an export or of an SSM parameter. Returns `None` unless the name is plain text that is known
+/// before the deploy. `owner` is the output or the resource that declares the name.
 fn evaluate_name(owner: &str, expression: &Value, scope: &Scope<'_>) -> Option<String> {
-    let text = evaluate_export_name(owner, expression, scope, &TemplateLocation::default()).ok()?;
+    // Errors are ignored, so they need no location.
+    let no_location = TemplateLocation::default();
+    let text = evaluate_export_name(owner, expression, scope, &no_location).ok()?;
     text.as_plain().map(str::to_owned)
 }
 

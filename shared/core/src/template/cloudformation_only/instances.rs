@@ -1,6 +1,9 @@
-//! Instances read their configuration from a stack with `cfn-init`, and send their signals to it with `cfn-signal`.
+//! Rewrites the `cfn-init` and `cfn-signal` commands in a template, so that they work in a stack of cdkd.
 //!
-//! Both need a real stack of CloudFormation, which a stack of cdkd is not. So a resource that has such a configuration in its `Metadata`,
+//! Instances read their *configuration* from a stack with `cfn-init`, and send their signals to it with `cfn-signal`.
+//! Both need a real stack of CloudFormation, which a stack of cdkd is not.
+//!
+//! So a resource that has such a configuration in its `Metadata`,
 //! or whose policies wait for signals, gets a single-resource stack with a name that is known in advance. In the stack `Web`,
 //! `cfn-signal --stack Web --resource Group` becomes `cfn-signal --stack cdkd-resource-Web-Group --resource Group`.
 //!
@@ -39,8 +42,8 @@ pub(super) fn redirect_to_single_resource_stacks(
 ) -> BTreeSet<LogicalId> {
     let launchers = launchers(resources);
 
-    // Step 1. `targets` maps each logical id that a script may name to the resource whose single-resource stack serves it.
-    // A launch template whose configuration has moved maps to its launcher.
+    // Step 1. The *target* of a logical id is the resource whose single-resource stack a command has to use for that
+    // id. For example, the configuration of `LaunchTemplate` moves to `Group`, which becomes its target.
     let mut targets = move_configurations(resources, &launchers);
 
     // A resource that gets a single-resource stack is its own target.
@@ -57,6 +60,7 @@ pub(super) fn redirect_to_single_resource_stacks(
 
     // Steps 2 and 3.
     for (id, resource) in resources {
+        // For example, the user data of a launch template signals `--resource $ID`. The signal goes to the launcher.
         let target_of_launcher = launchers.get(id).and_then(|launcher| targets.get(launcher));
         let default_target = targets.get(id).or(target_of_launcher);
         let redirection =
@@ -125,9 +129,11 @@ fn starts_instances_from(resource: &Resource, launch_template: &str) -> bool {
     is_group_or_instance && refers_to(&resource.properties, launch_template)
 }
 
-/// Moves the configuration of each launch template to its launcher. The launcher's single-resource stack creates the
-/// instances, and an instance needs no permission to read from the stack that has created it. A launcher that has a
-/// configuration of its own gets nothing. Returns the launchers by the launch templates whose configuration has moved.
+/// Moves the configuration of each launch template to its launcher. Returns the launchers by the launch templates whose
+/// configuration has moved. A launcher that has a configuration of its own gets nothing.
+///
+/// An instance needs no IAM permission to read from the stack that has created it, and that stack is the launcher's
+/// single-resource stack. So after the move, `cfn-init` works without a permission.
 fn move_configurations(
     resources: &mut IndexMap<LogicalId, Resource>,
     launchers: &BTreeMap<LogicalId, LogicalId>,
@@ -172,7 +178,8 @@ fn is_reference_to(value: &Value, id: &str) -> bool {
     }
 }
 
-/// Lets a role that may read from the stack or signal it do the same with the single-resource stacks.
+/// Extends each IAM statement that allows `cfn-init` or `cfn-signal` for this stack, so that it covers the
+/// single-resource stacks too.
 fn allow_single_resource_stacks(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(allow_single_resource_stacks),
@@ -210,7 +217,8 @@ struct Redirection<'r> {
     /// For each logical id that a command may name, the resource whose single-resource stack the command has to use. The two differ for
     /// a launch template whose configuration has moved.
     targets: &'r BTreeMap<LogicalId, LogicalId>,
-    /// The target for commands that name no logical id: that of the resource with the script, or else that of its launcher.
+    /// The target for commands that name no literal logical id. It is the target of the resource that has the script,
+    /// or else the target of that resource's launcher.
     default_target: Option<&'r str>,
 }
 
@@ -219,7 +227,8 @@ impl Redirection<'_> {
     fn edits(&self, script: &str) -> Vec<Edit> {
         let mut edits = Vec::new();
         for words in commands(script) {
-            // The files of `cfn-hup` have the lines `stack=…` and `path=Resources.…`. `commands` splits at `=`, so each is two words.
+            // `cfn-hup` is the daemon that watches a configuration for changes. Its files have the lines `stack=…` and
+            // `path=Resources.…`. `commands` splits at `=`, so each line is two words.
             match words.as_slice() {
                 [setting, value] if setting.text == "stack" && value.text.starts_with("${AWS::Stack") => {
                     edits.extend(self.edit_of_stack_setting(value));
@@ -248,9 +257,10 @@ impl Redirection<'_> {
             ]);
         }
 
-        // The command has no literal logical id, so only its program can show that it reads or signals the stack. Any
-        // other program with such an option is left alone.
-        if !mentions_program(words, "cfn-") && !mentions_program(words, "signal-resource") {
+        // The command has no literal logical id, so only its program can show that it reads or signals the stack. For
+        // example, `aws cloudformation describe-stacks --stack-name Web` is left alone.
+        let reads_or_signals = mentions_program(words, "cfn-") || mentions_program(words, "signal-resource");
+        if !reads_or_signals {
             return None;
         }
         let stack_name = self.single_resource_stack_name(self.default_target?);
@@ -263,7 +273,8 @@ impl Redirection<'_> {
         Some(stack_word.replace_with(stack_name))
     }
 
-    /// Lets a hook of `cfn-hup` watch the resource that has got the configuration.
+    /// Lets a hook of `cfn-hup` watch the target. If the configuration has moved, `Resources.LaunchTemplate.Metadata`
+    /// becomes `Resources.Group.Metadata`.
     fn edit_of_hook(&self, path: &Word<'_>) -> Option<Edit> {
         let (id, rest) = path.text.strip_prefix("Resources.")?.split_once('.')?;
         Some(path.replace_with(format!("Resources.{}.{rest}", self.targets.get(id)?)))
@@ -303,7 +314,7 @@ fn mentions_program(words: &[Word<'_>], program: &str) -> bool {
     words.iter().any(|word| word.text.contains(program))
 }
 
-/// Whether a word is a variable of the template or of the script.
+/// Whether a word is a variable of the template or of the script, such as `${AWS::StackName}`, `$STACK` or `%STACK%`.
 fn is_variable(word: &str) -> bool {
     word.starts_with(['$', '%'])
 }

@@ -1,7 +1,9 @@
 //! Reads and edits the text that an expression will have, such as a script in user data, without evaluating it.
 //!
-//! For example, `{"Fn::Join": ["", ["cfn-init -s ", {"Ref": "AWS::StackName"}]]}` is read as `cfn-init -s ${AWS::StackName}`. The
-//! caller finds edits in that text, and each edit is written back to the segments of the expression that it overlaps.
+//! For example, `{"Fn::Join": ["", ["cfn-init -s ", {"Ref": "AWS::StackName"}]]}` is read as the text
+//! `cfn-init -s ${AWS::StackName}`, in which the string and the `Ref` are two *segments*. `instances.rs` splits that
+//! text into words with `commands`, and says which words to replace. `edit_texts` writes each replacement back to the
+//! segments that the word overlaps.
 
 use std::ops::Range;
 
@@ -16,7 +18,7 @@ const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
 enum Segment<'v> {
     /// A string, also that of an `Fn::Sub`, whose variables stand in the text as they are written.
     Text(&'v mut String),
-    /// A value that is no text (see `is_text`), such as a `Ref`, with the placeholder that stands for it in the text.
+    /// Any other value, such as a `Ref` or an `Fn::If`, with the placeholder that stands for it in the text.
     Call(&'v mut Value, &'static str),
     /// What `Fn::Join` puts between two items.
     Separator(String),
@@ -43,15 +45,16 @@ impl Edit {
         self.range.start < span.end && span.start < self.range.end
     }
 
-    /// Returns what the edit puts into the segment at `span`. An edit that overlaps several segments puts its whole text into the first,
-    /// and only deletes from the others.
+    /// Returns what the edit puts into the segment at `span`. A word may span several segments, such as `"Web-"` and a
+    /// `Ref`. The first of these segments gets the whole replacement, and the others only lose their part of the word.
     fn replacement_in(&self, span: &Range<usize>) -> &str {
         if self.range.start >= span.start { self.replacement.as_str() } else { "" }
     }
 }
 
-/// Edits each text in a value. `find_edits` gets a whole text, whatever functions put it together, and returns edits that do not
-/// overlap. `AWS::StackName` and `AWS::StackId` stand in it as in an `Fn::Sub`.
+/// Edits each text in a value, at any depth. `find_edits` gets a whole text, even if `Fn::Join` or `Fn::Sub` puts it
+/// together, and returns edits that do not overlap. In that text, a `Ref` of the stack is `${AWS::StackName}` or
+/// `${AWS::StackId}`, and any other call is `${?}`.
 pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edit>) {
     if is_text(value) {
         edit_one_text(value, find_edits);
@@ -151,8 +154,10 @@ fn collect_segments_of_call<'v>(function: &str, argument: &'v mut Value, segment
             let [Value::String(text), variables] = arguments.as_mut_slice() else { return };
             segments.push(Segment::Text(text));
 
-            // The variables may contain whole commands. With an empty placeholder they add nothing to this text, and are edited separately.
-            segments.push(Segment::Call(variables, ""));
+            // A variable may contain a whole command. The map of variables adds nothing to this text, but as a `Call`
+            // it is searched for texts of its own.
+            let empty_placeholder = "";
+            segments.push(Segment::Call(variables, empty_placeholder));
         }
         (_, Value::String(text)) => segments.push(Segment::Text(text)),
         _ => {}
