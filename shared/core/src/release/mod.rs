@@ -63,8 +63,8 @@ use crate::{direct_calls, json, schema};
 /// The key of [`Deployed`] in the metadata of the import template.
 const DEPLOYED: &str = "cdkd:deployed";
 
-/// A metadata key that marks each imported resource. The final update removes it, and so changes the resource:
-/// CloudFormation would ignore an update that changes no resource.
+/// A metadata key that marks each imported resource. CloudFormation ignores an update that changes no resource, such as
+/// one that only adds outputs. The final update removes this key, and so always changes the resources.
 const IMPORTED: &str = "cdkd:imported";
 
 /// How many resources CloudFormation imports at once (AWS CloudFormation API Reference, `CreateChangeSet`).
@@ -78,7 +78,7 @@ pub struct MovedResource {
     pub resource: ImportedResource,
     /// The definition of the resource in the import template.
     pub definition: Value,
-    /// The name of the nested stack, or of the single-resource stack with the resource.
+    /// The name of the nested stack, or of the single-resource stack that has the resource now.
     pub stack: String,
 }
 
@@ -133,6 +133,7 @@ impl HandBack {
         self.with_names(Effects::from_template(&self.template).new_user_data.iter())
     }
 
+    /// Gives each logical id the name by which messages call the resource: its construct path, if the template has one.
     fn with_names<'i>(&self, logical_ids: impl Iterator<Item = &'i String>) -> Vec<RecreatedResource> {
         let template = Deployed::from_template(&self.template).unwrap_or_default().template;
 
@@ -175,8 +176,12 @@ impl HandBack {
     }
 }
 
-/// An inline policy. CloudFormation cannot import it, and refuses to create one that exists. So the release copies it under another
-/// name, deletes the original, and deletes the copy once the final update has created the policy again.
+/// An inline policy. CloudFormation cannot import it, and refuses to create one that exists. The role, group or user
+/// must not lose its permissions meanwhile, so the release takes three steps:
+///
+/// 1. It copies the policy under another name, and deletes the original.
+/// 2. The final update creates the policy again.
+/// 3. The release deletes the copy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InlinePolicy {
@@ -275,11 +280,12 @@ pub struct Deployed {
     pub policies: Vec<InlinePolicy>,
 }
 
-/// Plans the release of a stack and its nested stacks, which come first in the result. The keys of `records` and
-/// `observed` are the paths of the stacks.
+/// Plans the release of a stack and its nested stacks. In the result, the nested stacks come before the root. The keys
+/// of `records` and `observed` are the paths of the stacks.
 ///
-/// Each reason to refuse the release is added to `obstacles`, and planning continues, so that the user sees all
-/// reasons. The plans may be carried out only if there is no obstacle.
+/// Each reason to refuse the release is added to `obstacles`. Planning continues after most of them, so that the user
+/// sees several at once. If it cannot continue, as with a template that is too large, the result is empty. The plans
+/// may be carried out only if there is no obstacle.
 pub fn draft(
     account: &Account,
     root: &RecordKey,
@@ -299,11 +305,10 @@ pub fn draft(
     }
 }
 
-/// Refuses to give a stack a new `AWS::StackId` if the stack passes its id to a nested stack. No change set shows
-/// what the new id would replace there, because CloudFormation nests that stack only after cdkd's record is gone.
+/// Refuses to give a stack a new `AWS::StackId` if the stack passes its id to a nested stack.
 ///
-/// # Errors
-/// Returns `CannotRelease`.
+/// The new id may replace resources of the nested stack, and no change set could show that in advance. CloudFormation
+/// nests the stack only in the second phase, when cdkd's record is already gone.
 pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
     let Some(template) = revision.templates.get(StackPath::root()) else { return Ok(()) };
     let Some(logical_id) = nested_stack_that_gets_stack_id(template) else { return Ok(()) };
@@ -343,7 +348,8 @@ fn plan_all_stacks(
         let (name, mut deployed) = if path.is_root() {
             (root.stack.to_string(), deployed_root(revision, needed_stacks(root, records)?))
         } else {
-            // The record of the root has a resource only for the stacks that are nested directly in it.
+            // The record of the root has a resource only for the stacks that are nested directly in it. So a path that
+            // it lacks, such as `Child~Grandchild`, is nested deeper.
             let state = records.get(StackPath::root()).and_then(|parent| parent.view(path));
             let Some(state) = state else { return Err(nested_too_deeply(&key)) };
             (stack_name_in_arn(state.id()), deployed_nested_stack(state))
@@ -422,8 +428,9 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         );
     }
 
-    // Only a resource that the adoption has left in a CloudFormation stack has an `Address`: that stack, and its
-    // logical id there.
+    // An adoption leaves some resources in their CloudFormation stack, and only these have a recorded `Address`: that
+    // stack, and their logical id there. If the release would put the resource at the same address, it is already in
+    // place.
     let is_already_in_place = Address::from_state(state) == Some(address);
     if is_already_in_place {
         return Ok(Handover::Stay);
@@ -449,8 +456,9 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     }
 
     if let Some(Address { stack, logical_id: former_logical_id }) = Address::from_state(state) {
-        // The adoption has left the resource in CloudFormation, but the app has since renamed or moved it. A custom resource that was
-        // only renamed can be created again, because the stack retains the old one.
+        // The adoption has left the resource in CloudFormation, but the app has since given it another logical id or
+        // stack. If it is a custom resource in the same stack, the final update can create it under the new id. The
+        // stack retains the old resource.
         let was_only_renamed = stack == address.stack;
         let allows_second_create =
             schema::is_custom(type_name) && !facts(type_name).migration.is_created_once;
@@ -506,7 +514,8 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         );
     }
 
-    // Only a single physical resource that Cloud Control supports has the identifier that an import needs.
+    // Only a single physical resource that Cloud Control supports has the identifier that an import needs. A custom
+    // resource has none, and neither has an `AWS::IAM::Policy`.
     match identifier_by_name(state) {
         Some(identifier) => Ok(Handover::Import(resource_to_import(logical_id, state, identifier))),
         None => Ok(Handover::CreateAgain),
@@ -520,13 +529,15 @@ fn allows_neither_import_nor_second_create(state: &ResourceState) -> bool {
         return true;
     }
 
-    // The record identifies some security group rules by their content, and an import needs an id.
+    // Another tool has not recorded the id of some security group rules, so cdkd identifies them by their content. An
+    // import needs the id.
     if identifiers(state).iter().any(|(part_type, identifier)| is_rule_identifier(part_type, identifier)) {
         return true;
     }
 
     // A type without Cloud Control cannot be imported. Some of these types allow a second resource, as long as the app
-    // has not given it a fixed name. For these, `coexists_without` is the property that would have that name.
+    // has not given it a fixed name. An example is a CodeBuild project without a `Name`. `coexists_without` is the
+    // property for that name.
     let allows_second_resource = match facts(type_name).migration.coexists_without {
         Some(name_property) => state.properties().get(name_property).is_none(),
         None => false,
@@ -545,7 +556,7 @@ fn move_from_stack(
     identifier: IndexMap<String, String>,
 ) -> Handover {
     let resource = resource_to_import(logical_id, state, identifier);
-    Handover::Move(MovedResource { resource, definition: definition(state), stack })
+    Handover::Move(MovedResource { resource, definition: import_definition(state), stack })
 }
 
 fn resource_to_import(
@@ -561,7 +572,7 @@ fn resource_to_import(
 }
 
 /// Returns the definition of a resource for the import template.
-fn definition(state: &ResourceState) -> Value {
+fn import_definition(state: &ResourceState) -> Value {
     let mut definition = imported_resource(state);
     definition["Metadata"] = json!({ IMPORTED: true });
     definition
@@ -599,7 +610,7 @@ fn plan_stack(
         match choose_handover(key, Address { stack: &name, logical_id }, state) {
             Ok(Handover::Import(mut resource)) => {
                 complete_identifier(&mut resource, account, key);
-                let mut definition = definition(state);
+                let mut definition = import_definition(state);
                 definition["Properties"] = planner.properties_to_import(logical_id, state);
                 resources.insert(logical_id.to_string(), definition);
                 imported.push(resource);
@@ -691,13 +702,16 @@ fn build_import_template(
     template
 }
 
-/// Refuses a release whose later phases would exceed CloudFormation's limits. By then cdkd's record would be gone.
+/// Refuses a release whose later phases would exceed CloudFormation's limits. The check cannot wait for these phases,
+/// because cdkd's record is gone by then.
 fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
-    // This becomes the import template at the end of the second phase.
+    // The second phase adds the nested stacks, and the resources that are in CloudFormation stacks, to the import
+    // template. This copy estimates the result.
     let mut complete_import_template = template.clone();
     for (logical_id, state) in record.resource_states() {
-        if state.stack().is_some() || state.type_name() == NESTED {
-            complete_import_template["Resources"][logical_id.as_str()] = definition(state);
+        let is_in_cloudformation_stack = state.stack().is_some();
+        if is_in_cloudformation_stack || state.type_name() == NESTED {
+            complete_import_template["Resources"][logical_id.as_str()] = import_definition(state);
         }
     }
 
@@ -740,8 +754,8 @@ impl Deployed {
         self.moved.iter().filter(|moved| moved.is_nested()).map(|moved| moved.stack.as_str())
     }
 
-    /// Returns the moved resources that `template`, the stack's current template in CloudFormation, does not have
-    /// yet.
+    /// Returns the moved resources that are still to be imported. `template` is the stack's current template in
+    /// CloudFormation. It has the resources that an interrupted release has already imported.
     pub fn missing(&self, template: &Value) -> Vec<&MovedResource> {
         let is_there =
             |moved: &MovedResource| template["Resources"].get(&moved.resource.logical_id).is_some();
@@ -753,8 +767,9 @@ impl Deployed {
     pub fn preview(&self, exports: &Map<String, Value>) -> Value {
         let mut template = self.template.clone();
         inline_imports(&mut template, exports);
-        // The moved resources join the stack only in the second phase, so a change set before that would create them.
-        // CloudFormation refuses names that exist, so their identifying properties get a made-up value.
+        // The moved resources join the stack only in the second phase, so a change set before that plans to create
+        // them. CloudFormation would refuse that, because their names exist. So their identifying properties get a
+        // made-up value.
         for MovedResource { resource, .. } in &self.moved {
             let definition = &mut template["Resources"][resource.logical_id.as_str()];
             let Some(Value::Object(properties)) = definition.get_mut("Properties") else { continue };

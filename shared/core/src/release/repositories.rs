@@ -1,9 +1,10 @@
 //! Preserves the statements that AWS has added to the policy of an ECR repository, when a stack is released from cdkd
 //! to CloudFormation. One example is the statement that lets Lambda pull an image.
 //!
-//! Every update of a repository resets its policy to the one in the template. If the final template of a release had
-//! these statements, the next `cdk deploy` would delete them. So only the import template has them, and the release
-//! puts them back after its final update.
+//! Every update of a repository resets its policy to the one in the template. If the statements were in the
+//! repository's properties in the final template, the next `cdk deploy` would see a change and delete them. So only the
+//! import template has them as properties. The final update removes them from the repository, and the release then puts
+//! them back. It finds them in the metadata of the final template.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -43,7 +44,8 @@ impl AddedStatements {
         }
     }
 
-    /// Removes the added statements from `model`, the live properties of a repository, and returns them.
+    /// Removes the added statements from `model`, the live properties of a repository, and returns them. Returns `None`
+    /// and leaves `model` unchanged if the resource is no repository, or if AWS has added nothing.
     pub(super) fn take(schema: &TypeSchema, state: &ResourceState, model: &mut Value) -> Option<Self> {
         if state.type_name() != REPOSITORY {
             return None;
@@ -76,7 +78,7 @@ impl AddedStatements {
         let mut statements = items_or_single(&policy["Statement"]).to_vec();
         let count_before = statements.len();
         for added in items_or_single(&self.policy["Statement"]) {
-            if !statements.iter().any(|statement| statement == added || has_same_id(statement, added)) {
+            if !statements.iter().any(|statement| statement == added || has_same_sid(statement, added)) {
                 statements.push(added.clone());
             }
         }
@@ -99,12 +101,14 @@ fn is_added_by_aws(schema: &TypeSchema, statement: &Value, declared_policy: &Val
 
 /// Whether two statements have the same `Sid`, or drift detection finds no difference between them.
 fn is_same_statement(schema: &TypeSchema, declared: &Value, live: &Value) -> bool {
+    // Only the two statements are compared, so there is no baseline of an earlier drift check.
+    let baseline = None;
     let differences =
-        compare(schema, &json!({ POLICY_PROPERTY: declared }), None, &json!({ POLICY_PROPERTY: live }));
-    has_same_id(declared, live) || differences.deployed.is_empty()
+        compare(schema, &json!({ POLICY_PROPERTY: declared }), baseline, &json!({ POLICY_PROPERTY: live }));
+    has_same_sid(declared, live) || differences.deployed.is_empty()
 }
 
-fn has_same_id(one: &Value, other: &Value) -> bool {
+fn has_same_sid(one: &Value, other: &Value) -> bool {
     one["Sid"].is_string() && one["Sid"] == other["Sid"]
 }
 

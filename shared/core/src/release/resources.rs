@@ -1,8 +1,10 @@
 //! Decides the properties of each resource that CloudFormation imports when cdkd releases a stack to it.
 //!
-//! A release uses two templates: one for the import, and one for the final update. The import may write its
-//! properties to the resource, and the update writes what differs between the two. So both templates get the live
-//! settings, and only the next `cdk deploy` resets them to those of the app.
+//! A release uses two templates: the *import template*, and the *final template* for the update at its end. The import
+//! may write its properties to the resource, and the update writes what differs between the two templates.
+//!
+//! For example, the app gives a queue a timeout of 30 seconds, and somebody has raised it to 60 in the console. Both
+//! templates get 60, so that the release changes nothing. Only the next `cdk deploy` resets the timeout to 30.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +23,7 @@ use crate::provider::single_resource_stack::{known_name, without_attributes};
 use crate::references::unadopted::Address;
 use crate::resource_types::{import_ignores, import_writes_nothing};
 use crate::schema::{self, TypeSchema};
-use crate::secrets::dynamic_reference::HEAD;
+use crate::secrets::dynamic_reference::HEAD as REFERENCE_PREFIX;
 use crate::stack_plan::import_template::properties_with_placeholders;
 use crate::stack_plan::live::properties::{ForeignTexts, LiveModel, has_hidden_text};
 use crate::stack_plan::live::resource::{Resource, readable_resources};
@@ -104,8 +106,9 @@ impl ImportPlanner<'_> {
             self.effects.unread.push(logical_id.to_string());
         }
 
-        // In old records, a masked secret looks like asterisks that the app has written. So asterisks count as the app's
-        // own text only if they also occur in the definition of this resource, in the parameters or in the mappings.
+        // A property may have a *placeholder* instead of its real value: a mask, or a dynamic reference that
+        // CloudFormation cannot resolve. In old records, a mask looks like asterisks that the app has written itself.
+        // So asterisks count as the app's own text if `app_texts` has asterisks too.
         let template = &self.template;
         let app_texts =
             json!([template["Resources"][logical_id.as_str()], template["Parameters"], template["Mappings"]]);
@@ -123,15 +126,16 @@ impl ImportPlanner<'_> {
         schema: &TypeSchema,
         model: &Value,
     ) -> Value {
-        // A text that somebody has set in AWS may be a secret. `Shown` accepts only the texts that drift detection would
-        // show, and a property with any other text is `withheld`.
+        // A text that somebody has set in AWS may be a secret, such as a password in a function's variable. `Shown`
+        // accepts only the texts that drift detection would show. A property with any other text is `withheld`: its
+        // live value cannot go into the template, so the import would overwrite it.
         let for_import = LiveModel::new(schema, state, model, ForeignTexts::Shown).properties();
         for name in &for_import.withheld {
             self.refuse_withheld_property(logical_id, name);
         }
 
-        // The import template gets `for_import`. The final template gets `for_final_template`, which lacks the statements that AWS has
-        // added to the policy of a repository.
+        // The final template differs from the import template in one point. It lacks the statements that AWS has added
+        // to the policy of an ECR repository (see `repositories.rs`).
         let mut without_added_statements = model.clone();
         self.statements.extend(AddedStatements::take(schema, state, &mut without_added_statements));
         let for_final_template =
@@ -148,12 +152,10 @@ impl ImportPlanner<'_> {
             for_final_template.copy_live_changes_into(properties, no_exceptions);
         }
 
+        // The final update resets a live setting that its template does not have.
+        let is_kept = is_in_template;
         for difference in &for_final_template.differences {
-            self.effects.live_settings.push(LiveSetting::new(
-                logical_id.as_str(),
-                difference,
-                is_in_template,
-            ));
+            self.effects.live_settings.push(LiveSetting::new(logical_id.as_str(), difference, is_kept));
         }
         for_import.properties
     }
@@ -171,9 +173,11 @@ impl ImportPlanner<'_> {
         );
     }
 
-    /// Removes a masked secret, or a reference that CloudFormation cannot resolve, from a property that the import
-    /// does not write. The final update then sets the real value. It is an obstacle if the import would write the property, or if
-    /// the update would replace the resource.
+    /// Removes the placeholders from the property `name` for the import template. A placeholder is a masked secret, or
+    /// a reference that CloudFormation cannot resolve. The final update then sets the real value.
+    ///
+    /// That is safe only if the import does not write the property, as with the `SecretString` of a secret. It is an
+    /// obstacle if the import may write the property, or if the final update would replace the resource.
     fn remove_placeholders(
         &mut self,
         logical_id: &ResourceAddress,
@@ -184,10 +188,10 @@ impl ImportPlanner<'_> {
         if properties.get(name).is_none() {
             return;
         }
-        let would_replace = has_create_only_part(schema, properties, name, has_hidden_text);
+        let update_would_replace = has_create_only_part(schema, properties, name, has_hidden_text);
         let import_may_write_it = !import_ignores(&schema.type_name, name);
 
-        if would_replace || import_may_write_it {
+        if update_would_replace || import_may_write_it {
             let message = format!(
                 "{name} of `{logical_id}` of {} has a secret that CloudFormation could not resolve when it imports the resource",
                 self.key
@@ -199,8 +203,7 @@ impl ImportPlanner<'_> {
         } else if schema.required.iter().any(|required| required == name) {
             // A required property cannot be left out, so only the texts with secrets are replaced.
             edit_strings(&mut properties[name], &mut |text| {
-                // `HEAD` begins every dynamic reference.
-                if text.contains(MASK) || text.contains(HEAD) {
+                if text.contains(MASK) || text.contains(REFERENCE_PREFIX) {
                     SECRET_PLACEHOLDER.clone_into(text);
                 }
             });
@@ -209,8 +212,9 @@ impl ImportPlanner<'_> {
         }
     }
 
-    /// Refuses user data that names a single-resource stack (through which cdkd manages one resource) and cannot be
-    /// updated in place, as in a launch configuration. The final update runs without rollback, and so cannot replace.
+    /// Refuses create-only user data, as in a launch configuration, if it names a single-resource stack. The release
+    /// deletes that stack, so the user data has to change, which replaces the resource. But the final update runs
+    /// without rollback, and such an update cannot replace a resource.
     fn check_user_data(&mut self, logical_id: &ResourceAddress, state: &ResourceState, schema: &TypeSchema) {
         let Some(user_data) = state.properties()["UserData"].as_str() else { return };
         let script = STANDARD.decode(user_data).unwrap_or_else(|_| user_data.into());

@@ -33,7 +33,8 @@ const MAX_COLUMN_OFFSET: f64 = 248.0;
 pub(super) enum Slot {
     /// The box with this index in `Drawing::vertices`.
     Box(usize),
-    /// The room in which lines cross a column. Lines share a lane if they look alike and lead to the same box, `to`.
+    /// The room in which lines cross a column. Lines share a lane if they lead to the same box (`to`) and are drawn
+    /// alike: they have the same `kind`, and all or none of them have a problem.
     Lane { column: usize, to: usize, kind: Kind, has_problem: bool },
 }
 
@@ -58,12 +59,12 @@ pub(super) struct Layout {
 
 impl Layout {
     pub fn new(drawing: &Drawing<'_>) -> Self {
-        // Boxes are identified by their index in `drawing.vertices`. A line leads from the stack that reads to its source.
-        let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        // Boxes are identified by their index in `drawing.vertices`. A box's *sources* are the boxes that it reads from.
+        let mut sources_of: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for LineKey { from, to, .. } in drawing.lines.keys() {
-            reads.entry(*from).or_default().push(*to);
+            sources_of.entry(*from).or_default().push(*to);
         }
-        let column_of = assign_columns(&reads);
+        let column_of = assign_columns(&sources_of);
         let chains = chains(drawing, &column_of);
 
         let neighbors = neighbors_of_slots(&chains);
@@ -73,8 +74,8 @@ impl Layout {
         Self::place_columns(drawing, &columns, chains)
     }
 
-    /// Turns the order of the slots into pixels. A column is as wide as its widest box, and is centered beside the
-    /// tallest column.
+    /// Turns the order of the slots into pixels. A column is as wide as its widest box. It is centered beside the
+    /// tallest column, but begins at most `MAX_COLUMN_OFFSET` below the top.
     fn place_columns(drawing: &Drawing<'_>, columns: &[Vec<Slot>], chains: Vec<Vec<Slot>>) -> Self {
         let tallest = columns.iter().map(|column| height_of(column)).fold(0.0, f64::max);
         let mut spots = BTreeMap::new();
@@ -105,7 +106,8 @@ fn chains(drawing: &Drawing<'_>, column_of: &BTreeMap<usize, usize>) -> Vec<Vec<
     let column_of_box = |index: usize| column_of.get(&index).copied().unwrap_or_default();
     let mut chains = Vec::new();
     for &LineKey { from, to, kind, problem } in drawing.lines.keys() {
-        // The line that closes a cycle leads to the right.
+        // A reader is normally to the right of its source. Only the line that closes a cycle has its source on the
+        // right.
         let (right, left) = if column_of_box(from) < column_of_box(to) { (to, from) } else { (from, to) };
         let mut chain = vec![Slot::Box(right)];
         for column in (column_of_box(left) + 1..column_of_box(right)).rev() {
@@ -169,19 +171,21 @@ fn text_width(letters: usize, letter_width: f64) -> f64 {
     f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * letter_width
 }
 
-/// Returns the column of each box: one more than the highest column of those from which it reads. Only
-/// `Fn::GetStackOutput` can create a cycle. There, the line that closes the cycle is ignored.
-fn assign_columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
+/// Returns the column of each box. A box without sources is in column 0, and any other is one column to the right of
+/// its rightmost source.
+///
+/// Two stacks can read each other's outputs with `Fn::GetStackOutput`. The line that closes such a cycle is ignored.
+fn assign_columns(sources_of: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
     enum Visit {
         Enter(usize),
         Leave(usize),
     }
 
-    // A depth-first search. `column_of` has the columns so far, and `on_current_path` has the boxes on the current path.
+    // This is a depth-first search. A box gets its column when the search leaves it, after its sources have got theirs.
     let mut column_of: BTreeMap<usize, usize> = BTreeMap::new();
     let mut on_current_path: BTreeSet<usize> = BTreeSet::new();
     // This does not use recursion, because a chain may be as long as there are stacks.
-    for start in reads.keys() {
+    for start in sources_of.keys() {
         let mut to_visit = vec![Visit::Enter(*start)];
         while let Some(visit) = to_visit.pop() {
             match visit {
@@ -192,11 +196,11 @@ fn assign_columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize>
                     }
                     on_current_path.insert(index);
                     to_visit.push(Visit::Leave(index));
-                    to_visit.extend(reads.get(&index).into_iter().flatten().map(|to| Visit::Enter(*to)));
+                    to_visit.extend(sources_of.get(&index).into_iter().flatten().map(|to| Visit::Enter(*to)));
                 }
                 Visit::Leave(index) => {
                     let highest_source_column =
-                        reads.get(&index).into_iter().flatten().filter_map(|to| column_of.get(to)).max();
+                        sources_of.get(&index).into_iter().flatten().filter_map(|to| column_of.get(to)).max();
                     let column = highest_source_column.map_or(0, |column| column + 1);
                     column_of.insert(index, column);
                     on_current_path.remove(&index);

@@ -67,14 +67,14 @@ struct StackNode {
     key: RecordKey,
     /// The exports that other stacks can import now.
     exports: Vec<ExportName>,
-    /// The exports that a run is taking away, or was taking away when it died.
+    /// The withdrawn exports: a run is removing them, or was removing them when it died.
     withdrawing: Vec<ExportName>,
     retired: Vec<Retired>,
     reads: Vec<Read>,
 }
 
-/// A retired export: the template no longer has it, but it stays until its importers are gone. So do the `resources` that it
-/// names.
+/// A retired export: the template no longer has it, but it stays until its importers are gone. The `resources` behind
+/// its value stay as long.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Retired {
     pub export: ExportName,
@@ -119,7 +119,8 @@ struct Read {
     /// Whether the source has no record, or lacks this export or output. An export that is being withdrawn is not
     /// missing.
     missing: bool,
-    /// Whether the export stays only for the stacks that import it.
+    /// Whether the export is retired: it has left the producer's template, and stays only for the stacks that import
+    /// it.
     retired: bool,
 }
 
@@ -170,6 +171,7 @@ pub fn from_records<'r>(
     let mut stacks = Vec::new();
     let mut with_unknown_imports = Vec::new();
     for (&key, stack) in &all_stacks {
+        // Records before version 4 do not say what their stack imports.
         if !stack.record.says_imports {
             with_unknown_imports.push(key.clone());
         }
@@ -266,8 +268,9 @@ fn unreadable(key: &RecordKey, error: &Error) -> Error {
 }
 
 impl Picture {
-    /// Marks each `Fn::GetStackOutput` whose output is gone, or has another value by now. `from_records` does that only
-    /// for imports, because it gets the values of exports but not those of other outputs.
+    /// Marks each `Fn::GetStackOutput` as `missing` if its output is gone, and as `stale` if the output has another
+    /// value by now. `from_records` marks only imports in that way, because it gets the values of exports, but not of
+    /// other outputs. A read from a stack that `outputs` lacks is left as it is.
     pub fn mark_stale_output_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
         for reader in readers::all(records).filter(|reader| outputs.contains_key(&reader.source)) {
             let Ok(position) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else {
@@ -361,11 +364,12 @@ impl Read {
         let Some(producer) = producer else { return Self { missing: true, ..read } };
 
         let value = producer.exports.get(export_name.as_str());
-        let stale = match (value, consumer.built_on.get(export_name.as_str())) {
+        let digest_at_last_deploy = consumer.built_on.get(export_name.as_str());
+        let stale = match (value, digest_at_last_deploy) {
             (None, _) => false,
             (Some(value), Some(used_digest)) => digest(value) != *used_digest,
-            // The consumer has not recorded which value it uses. Then the import is stale if any consumer may still have
-            // an earlier value of the export.
+            // The consumer has not recorded which value it uses. The import then counts as stale if the producer lists
+            // the export as `superseded`: its value has changed, and some consumer may still have the old one.
             (Some(_), None) => producer.superseded.contains(export_name),
         };
 
@@ -439,7 +443,7 @@ impl Vertex {
         Self { name: key.stack.to_string(), region: key.region.to_string() }
     }
 
-    /// Returns the name without what CDK adds to that of a nested stack.
+    /// Returns the name with short ids for nested stacks, such as `Web~Queues`. See `without_nested_stack_suffix`.
     fn short_name(&self) -> String {
         let (root, nested) = StackPath::split_stack_name(&self.name);
 
@@ -450,7 +454,8 @@ impl Vertex {
         short.to_string()
     }
 
-    fn source(source: &ReadSource) -> Self {
+    /// Returns the box for the stack from which a value is read. All CloudFormation stacks of a region share one box.
+    fn for_source(source: &ReadSource) -> Self {
         match source {
             ReadSource::Stack(key) => Self::new(key),
             ReadSource::CloudFormation(region) => {
@@ -461,7 +466,8 @@ impl Vertex {
     }
 }
 
-/// A line of the drawing. It stands for everything that a stack reads from another one in the same way.
+/// A line of the drawing. It stands for all values that a stack reads from another one with the same kind and the same
+/// problem. For example, three imports share a line, and a fourth with an old value gets its own.
 struct Line<'p> {
     kind: Kind,
     problem: Option<&'static str>,
@@ -492,7 +498,7 @@ impl<'p> Drawing<'p> {
         for stack in &picture.stacks {
             vertices.insert(Vertex::new(&stack.key), Some(stack));
             for read in &stack.reads {
-                vertices.entry(Vertex::source(&read.source)).or_default();
+                vertices.entry(Vertex::for_source(&read.source)).or_default();
             }
         }
 
@@ -501,7 +507,7 @@ impl<'p> Drawing<'p> {
         for stack in &picture.stacks {
             let from = positions.get(&Vertex::new(&stack.key)).copied().unwrap_or_default();
             for read in &stack.reads {
-                let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
+                let to = positions.get(&Vertex::for_source(&read.source)).copied().unwrap_or_default();
                 let problem = read.problem();
                 let key = LineKey { from, to, kind: read.kind, problem };
                 let empty_line = Line { kind: read.kind, problem, names: Vec::new() };

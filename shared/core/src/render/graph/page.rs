@@ -92,14 +92,16 @@ fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String
     let mut labels = String::new();
     let mut label_positions: Vec<Point> = Vec::new();
 
-    // The lines, their chains and their routes all have the same order.
+    // A line's *chain* has the boxes and lanes that it passes, and its route has the points. The lines, the chains and
+    // the routes all have the same order.
     let routes = layout.chains.iter().zip(routes(layout));
     for ((key, line), (chain, mut points)) in drawing.lines.iter().zip(routes) {
         let LineKey { from, to, .. } = key;
         let Some(right_end) = points.first().copied() else { continue };
-        // The arrowhead is at the last point. The points go from right to left, but a line that closes a cycle leads
-        // to the right.
-        if chain.first() != Some(&Slot::Box(*from)) {
+        // The arrowhead is at the last point, and has to touch the source. The points go from right to left, so they
+        // are reversed for a line that closes a cycle, whose source is on the right.
+        let is_reader_on_right = chain.first() == Some(&Slot::Box(*from));
+        if !is_reader_on_right {
             points.reverse();
         }
 
@@ -179,15 +181,19 @@ fn curve(points: &[Point]) -> String {
     data
 }
 
-/// Returns the exports or outputs that a line stands for. A name that CDK has generated is replaced by a description.
+/// Returns the exports or outputs that a line stands for. A name that CDK has generated is replaced by a description,
+/// such as "the ARN of Orders".
 fn readable_names(line: &Line<'_>) -> Vec<String> {
+    // A picture has no construct paths, so the descriptions have to do without them.
+    let no_construct_paths = BTreeMap::new();
     let in_words = |name: &&str| {
-        automatic_output::in_words(name, &BTreeMap::new()).unwrap_or_else(|| (*name).to_owned())
+        automatic_output::in_words(name, &no_construct_paths).unwrap_or_else(|| (*name).to_owned())
     };
     line.names.iter().map(in_words).collect()
 }
 
-/// Returns a label that fits between two columns. The table has all names.
+/// Returns a label that fits between two columns: the line's problem, or else its only name, or else the number of its
+/// names. The table has all names.
 fn short_label(line: &Line<'_>) -> String {
     let text = match (line.problem, readable_names(line).as_slice()) {
         (Some(problem), _) => problem.to_owned(),

@@ -5,7 +5,10 @@
 //! *subject* is `+ Api/Role`, the *predicate* is all that follows it, and the *objects* are the list at its end.
 //!
 //! The merging works on the sentences that `permission.rs` writes, so it depends on their wording. It takes two passes:
-//! `Grant` joins the actions of predicates that are otherwise equal, and then `Predicate` joins their objects.
+//!
+//! 1. `Grant` joins actions: `may A on Jobs.Arn` and `may B on Jobs.Arn` become `may A, B on Jobs.Arn`.
+//! 2. `Predicate` joins objects: `may A on Jobs.Arn` and `may A on Retries.Arn` become
+//!    `may A on Jobs.Arn, Retries.Arn`.
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -21,12 +24,18 @@ pub(super) struct Grantee {
     subject: String,
     /// What the grantee may do, with the broadest permission first.
     predicates: Vec<String>,
-    /// The rank of its broadest permission.
+    /// How broad its broadest permission is. `Rank` sorts from public access down to routine permissions.
     pub rank: Rank,
 }
 
 impl Grantee {
-    /// Returns a line for each predicate. Only the first one has the subject, and "may" is not repeated.
+    /// Returns a line for each predicate. The first line begins with the subject, and the others with "and". A "may" is
+    /// left out if the line before has one too:
+    ///
+    /// ```text
+    /// + Api/Role may sqs:SendMessage on Jobs.Arn
+    /// and s3:GetObject on Files.Arn
+    /// ```
     pub fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         let mut follows_may = false;
@@ -125,13 +134,16 @@ fn routine_policy(permission: &WidenedPermission) -> Option<String> {
 struct Grant {
     /// The actions, if the permission allows a list of actions.
     actions: IndexSet<String>,
-    /// The rest of the predicate after the actions. Without actions, this is the whole predicate.
+    /// The rest of the predicate after the actions, such as `on Jobs.Arn`. Without actions, this is the whole
+    /// predicate.
     rest: String,
     /// The resources, sources or policies that the permission is about. `rest` still has them as text.
     objects: Vec<String>,
 }
 
 impl Grant {
+    /// Splits the actions off a predicate that begins with "may" and the actions. Any other predicate, such as that for
+    /// an attached policy, stays whole.
     fn new(permission: &WidenedPermission, predicate: String) -> Self {
         let objects = permission::objects(permission);
         let actions = permission::allowed_actions(permission);
@@ -168,9 +180,11 @@ impl Grant {
     }
 }
 
-/// Joins the actions of each service. An action such as `s3:*` stays by itself, because braces would hide it.
+/// Joins the actions of each service, as in `sqs:{SendMessage, GetQueueUrl}`. An action such as `s3:*` stays by itself,
+/// because it would be easy to overlook between braces.
 fn by_service(actions: &IndexSet<String>) -> Vec<String> {
-    // The key is a service, or a whole action that stays by itself and so has no names.
+    // The key is a service such as `sqs`, with the names of its actions. An action that stays by itself, such as
+    // `s3:*`, is a key without names.
     let mut names_by_start = IndexMap::<&str, Vec<&str>>::new();
     for action in actions {
         match action.split_once(':') {
@@ -213,13 +227,13 @@ impl Predicate {
     fn with_objects(&self, objects: &IndexSet<String>) -> String {
         match self {
             Self::Whole(words) => words.clone(),
-            Self::BeforeList(start) => format!("{start} {}", joined(objects)),
+            Self::BeforeList(start) => format!("{start} {}", join_objects(objects)),
         }
     }
 }
 
 /// Joins a list. If all items are ARNs with the same service, region and account, that prefix is written once, before braces.
-fn joined(objects: &IndexSet<String>) -> String {
+fn join_objects(objects: &IndexSet<String>) -> String {
     let objects: Vec<&str> = objects.iter().map(String::as_str).collect();
     joined_arns(&objects).unwrap_or_else(|| objects.join(", "))
 }
