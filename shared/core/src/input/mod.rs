@@ -36,7 +36,7 @@ const MAX_SHOWN_CHARACTERS: usize = 80;
 pub struct Form {
     /// How messages call the input.
     pub name: &'static str,
-    /// Lists the fields. It is a function, because a `Form` is a constant and most lists are derived from a JSON schema.
+    /// Lists the fields. It is a function, because a `Form` is a constant and most lists come from a JSON schema.
     fields: fn() -> Vec<fields::Field>,
     /// Whether the action never changes anything, so that a request for a dry run can be ignored.
     only_reads: bool,

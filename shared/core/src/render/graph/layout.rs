@@ -59,7 +59,7 @@ pub(super) struct Layout {
 
 impl Layout {
     pub fn new(drawing: &Drawing<'_>) -> Self {
-        // Boxes are identified by their index in `drawing.vertices`. A box's *sources* are the boxes that it reads from.
+        // Boxes are identified by their index in `drawing.vertices`. A box's *sources* are the boxes it reads from.
         let mut sources_of: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for LineKey { from, to, .. } in drawing.lines.keys() {
             sources_of.entry(*from).or_default().push(*to);
