@@ -7,7 +7,8 @@
 //! The folder of the log has two more kinds of objects. A *completion marker* says that a run has succeeded in all of its stacks. A
 //! *confirmation* is the summary of a deploy that had nothing to change.
 //!
-//! One listing returns the log and the histories. A run of an earlier version of cdkd is only in the histories.
+//! One listing returns the log and the histories. A run of an earlier version of cdkd has no summary, and is only in
+//! the histories. Only a summary names the *owner* of a run (its app), so such a run is *ownerless*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -106,7 +107,8 @@ pub fn confirmation_key(prefix: &str, run: &str, stacks: &BTreeSet<RecordKey>, n
     format!("{}unchanged/{:013}~{stacks_digest}~{run}.json", folder(prefix), now.as_millis())
 }
 
-/// A deploy that had nothing to change. It confirms that the stacks match an app, even if the runs before it did not complete.
+/// A deploy that had nothing to change. It confirms that the stacks match an app, even after an incomplete run.
+/// For example, a deploy dies after its last change, and the next deploy of the same app finds nothing left to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Confirmation {
     run: LoggedRun,
@@ -246,9 +248,11 @@ impl Log {
         runs
     }
 
-    /// Returns the keys of redundant confirmations. A rollback reads a confirmation only to learn that the result of an
-    /// incomplete run was accepted as it is. So a confirmation matters only if a run without a completion marker has
-    /// begun since the previous confirmation of the same stacks.
+    /// Returns the keys of the confirmations that no rollback needs.
+    ///
+    /// A rollback reads a confirmation only to learn that the result of an incomplete run was accepted as it is. For
+    /// example, a run fails, and three deploys of the same stacks then have nothing to change. Only the first of the
+    /// three confirmations is needed.
     fn needless_confirmations(&self) -> Vec<&str> {
         let incomplete_run_times: BTreeSet<Timestamp> =
             self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
@@ -260,7 +264,9 @@ impl Log {
                 last_confirmed_at.get(digest_of_stacks).copied().unwrap_or(Timestamp::MIN);
             last_confirmed_at.insert(digest_of_stacks, run.at);
 
-            if incomplete_run_times.range(previous_confirmation_at..run.at).next().is_none() {
+            let follows_incomplete_run =
+                incomplete_run_times.range(previous_confirmation_at..run.at).next().is_some();
+            if !follows_incomplete_run {
                 needless.push(run.object_key.as_str());
             }
         }
@@ -282,9 +288,11 @@ impl Log {
         self.runs.get(position.ok()?)
     }
 
-    /// Returns the *horizon* of each app with a trimmed history: the time since which its histories have all of its
-    /// runs. If the trimmed histories of its two stacks begin in March and in May, the horizon is in May. Only the
-    /// stacks that `is_deployed` accepts count.
+    /// Returns the *horizon* of each app: the time since which the histories of its stacks have all of its runs.
+    ///
+    /// A history is trimmed once its oldest entries are deleted. If the trimmed histories of an app's two stacks begin
+    /// in March and in May, the horizon is in May. An app without a trimmed history has no horizon. Only the stacks
+    /// that `is_deployed` accepts count.
     pub(crate) fn horizons(&self, is_deployed: impl Fn(&RecordKey) -> bool) -> Horizons<'_> {
         let mut horizons = BTreeMap::new();
 
@@ -293,8 +301,8 @@ impl Log {
                 && is_deployed(stack)
                 && let Some(oldest_entry) = history.entries.first()
             {
+                // The history does not name its app, so it limits the owner of each run that has an entry in it.
                 for run in history.entries.iter().filter_map(|entry| self.run_of(entry)) {
-                    // A trimmed history is complete only from its first entry on. The latest such time counts for the app.
                     let horizon = horizons.entry(&run.owner).or_insert(oldest_entry.time());
                     *horizon = oldest_entry.time().max(*horizon);
                 }
@@ -314,7 +322,7 @@ impl Log {
         Obsolete { histories, summaries }
     }
 
-    /// Returns the destroyed stacks whose last history entry is of no use any more.
+    /// Returns the destroyed stacks whose whole history can be deleted. The last entry decides for the history.
     fn obsolete_histories(
         &self,
         is_deployed: impl Fn(&RecordKey) -> bool,
@@ -347,8 +355,8 @@ impl Log {
         if targets.contains(run) {
             return true;
         }
-        // An older target without an owner may belong to the same app, so the entry stays for as long as a summary
-        // would.
+        // An earlier version of cdkd may have deployed the same app before this run. That deploy is ownerless, so
+        // `targets` cannot link the two runs. The entry is therefore kept for the minimum retention of a summary.
         now.since(run.at) < MIN_SUMMARY_RETENTION && targets.has_ownerless_target_before(run)
     }
 
@@ -364,7 +372,6 @@ impl Log {
             let has_summary = run.owner.is_some();
             // `changed` is filled from the history entries of the run, so it is empty once they are deleted.
             let is_in_a_history = !run.changed.is_empty();
-            // There is no summary to delete, or a history entry still belongs to it.
             if !has_summary || is_in_a_history {
                 continue;
             }
@@ -384,7 +391,8 @@ impl Log {
 
         let mut object_keys = Vec::new();
         for ((run_name, at), object_key) in &self.completions {
-            // A listing of several pages may show the marker of a new run without its summary.
+            // A run may write its summary and its marker between two pages of the listing, which then shows only the
+            // marker. So a marker without a run is kept for a day.
             if !logged_run_names.contains(run_name) && now.since(*at) >= DAY {
                 object_keys.push(object_key.as_str());
             }
@@ -407,8 +415,9 @@ fn add_changed_stacks(runs: &mut RunsByTimeAndName, histories: &Histories, prefi
     }
 }
 
-/// The runs to which a rollback can go back. For each [owner](owner_of), these are its oldest run that has changed a stack which still
-/// exists, and all of its later runs.
+/// The runs to which a rollback can go back. The targets of an [owner](owner_of) begin with its oldest run that has
+/// changed a stack which still exists, and include all of its later runs. So an app whose stacks are all destroyed has
+/// no targets.
 struct RollbackTargets<'l> {
     /// The time of each owner's oldest target. The key `None` stands for all runs without a summary.
     oldest_by_owner: BTreeMap<&'l Option<String>, Timestamp>,
@@ -419,7 +428,7 @@ impl<'l> RollbackTargets<'l> {
     fn find(runs: &'l [LoggedRun], is_deployed: impl Fn(&RecordKey) -> bool) -> Self {
         let mut oldest_by_owner = BTreeMap::new();
         for run in runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
-            // The oldest run is inserted last, and stays.
+            // Each older run overwrites the time of the newer run, so the time of the oldest run remains.
             oldest_by_owner.insert(&run.owner, run.at);
         }
         Self { oldest_by_owner }
@@ -440,8 +449,9 @@ impl<'l> RollbackTargets<'l> {
 pub(crate) struct Horizons<'l>(BTreeMap<&'l Option<String>, Timestamp>);
 
 impl Horizons<'_> {
-    /// Whether a run is too old for a rollback of its whole app: it is in no history, and it is older than the app's horizon. This
-    /// holds even if some rarely changed stack of the app could still go back that far.
+    /// Whether a run is too old for a rollback of its whole app: it is in no history, and it is older than the app's
+    /// horizon. For example, the history of `Api` no longer reaches back to the run. The run is then too old, even if
+    /// the history of the rarely changed stack `Network` begins before it.
     pub(crate) fn is_too_old(&self, run: &LoggedRun) -> bool {
         run.changed.is_empty() && self.0.get(&run.owner).is_some_and(|horizon| run.at < *horizon)
     }

@@ -199,7 +199,7 @@ pub struct Versions {
     pub removed_by_tool_at: Option<Timestamp>,
 }
 
-/// Whether a version of a lock belongs to a destroy by the tool. cdkd removes all versions of its own locks.
+/// Whether an S3 version of a lock was written by the tool for a destroy. Only cdkd's own locks name an `execution`.
 pub fn is_lock_for_removal(body: &[u8]) -> bool {
     serde_json::from_slice::<serde_json::Value>(body)
         .is_ok_and(|lock| lock["execution"].is_null() && lock["operation"] == "destroy")
@@ -220,7 +220,8 @@ pub fn destroyed_at(log: &[u8]) -> Option<Timestamp> {
 }
 
 impl Versions {
-    /// Whether the tool has deleted the record after cdkd last wrote it.
+    /// Whether the record is missing because the tool has destroyed the stack after cdkd last wrote the record. If no
+    /// intact version is left, any destroy by the tool counts.
     pub fn is_removed_by_tool(&self) -> bool {
         if self.current.is_some() {
             return false;
@@ -237,7 +238,8 @@ impl Versions {
         self.current.as_ref()?.record()
     }
 
-    /// Whether somebody has put back an earlier version. `written_at` is the timestamp in the current record.
+    /// Whether somebody has put back an earlier version. The current record then has the `ETag` or the timestamp of a
+    /// noncurrent version. `written_at` is the timestamp in the current record.
     fn is_earlier_version_back(&self, written_at: Timestamp) -> bool {
         let mut earlier_records = self.earlier.iter().filter_map(StoredVersion::record);
         self.is_repeated || earlier_records.any(|earlier| earlier.written_at() == Some(written_at))
@@ -276,8 +278,9 @@ impl Traces {
         self.objects.iter().any(|(object_key, _)| *object_key == marker)
     }
 
-    /// Whether the traces show a run that the record of the top-level stack (or its absence) does not reflect. This is only a
-    /// suspicion, because that run may have changed nothing.
+    /// Whether the traces suggest a lost record. They do if the folder has objects although the top-level stack has no
+    /// record, or if a run has begun after the record was written. This is only a suspicion, because such a run may
+    /// have ended without writing the record.
     pub fn contradict(&self, root_record: Option<&Record>) -> bool {
         match root_record {
             None => !self.objects.is_empty(),
@@ -296,8 +299,10 @@ impl Traces {
         self.history.entries.last().filter(|entry| entry.time() > written_at)
     }
 
-    /// Returns the last history entry, if its run has saved a revision (its templates) that neither the record nor the history
-    /// names. That suggests a lost record, but the run may also have died right after it saved the revision.
+    /// Returns the last history entry, if its run has saved a revision that neither the record nor the history names.
+    ///
+    /// For example, a deploy saves revision B, and somebody then puts back the record that names revision A. But the
+    /// bucket looks the same if the deploy has died between saving B and writing the record.
     fn entry_with_unknown_revision(&self, root_record: Option<&Record>) -> Option<&EntryKey> {
         let Self { key, prefix, .. } = self;
         let last_entry = match root_record {
@@ -317,15 +322,16 @@ impl Traces {
         for (object_key, stored_at) in &self.objects {
             let is_unknown_revision =
                 object_key.starts_with(&revisions_folder) && !known_revisions.contains(object_key);
-            if is_unknown_revision && stored_at.as_secs() >= last_entry.time().as_secs() {
+            let is_saved_since_last_run_began = stored_at.as_secs() >= last_entry.time().as_secs();
+            if is_unknown_revision && is_saved_since_last_run_began {
                 return Some(last_entry);
             }
         }
         None
     }
 
-    /// Whether the traces prove, without any S3 version, that cdkd has written a record after `root_record`. That is the current record of
-    /// the top-level stack, or `None` if the bucket has none.
+    /// Whether the traces alone prove that cdkd has written a record after `root_record`. This decides when the bucket
+    /// has no newer S3 version. `root_record` is the current record of the top-level stack, or `None` if it is missing.
     fn prove_later_record(&self, root_record: Option<&Record>, log: Option<&Log>) -> bool {
         // A run that has completed did not die after it saved its revision, so it has also written the record.
         if let Some(entry) = self.entry_with_unknown_revision(root_record)
@@ -340,8 +346,8 @@ impl Traces {
         let Some(record) = root_record else { return self.has_failure_marker() };
         let Some(entry) = self.entry_after_record(record) else { return false };
 
-        // The entry names the revision that its run has found in the record. If this record names another one, there
-        // has been a later record.
+        // The entry names the revision that its run has found in the record. For example, the run has found revision B,
+        // but the current record is older than the run and names revision A. So the record that named B is lost.
         match &entry.before {
             Before::Revision(revision) => recorded_revision(record).as_ref() != Some(revision),
             Before::New | Before::Other => false,
@@ -368,7 +374,7 @@ pub fn may_be_foreign_upload(
 
     let is_late = record.written_at().is_some_and(|written_at| stored_at > written_at + MAX_WRITE_DELAY);
     let may_be_uploaded_by_others = is_late || !has_nonce;
-    // Only cdkd writes the section `deploy`. Without it, the record is the tool's own.
+    // Only cdkd writes the section `deploy`. A record without that section is the tool's own, and so is not suspicious.
     may_be_uploaded_by_others && record.deploy().is_some()
 }
 
@@ -428,7 +434,8 @@ fn find_loss(
     }
 }
 
-/// Whether somebody has edited all resources out of the last record. A tool that removes them on purpose renews the timestamp.
+/// Whether somebody has edited all resources out of the record that cdkd wrote last. Such an edit breaks the checksum,
+/// but keeps the timestamp. A tool that removes the resources on purpose renews the timestamp.
 fn is_emptied(record: &Record, latest_noncurrent: Option<&Record>) -> bool {
     let Some(last_version) = latest_noncurrent else { return false };
     let is_edit_of_last =
@@ -439,21 +446,28 @@ fn is_emptied(record: &Record, latest_noncurrent: Option<&Record>) -> bool {
 
 /// Whether a record that does not exist should exist.
 fn is_missing(versions: &Versions, latest_noncurrent: Option<&Record>, evidence: Evidence<'_>) -> bool {
-    // The tool may have deleted the record itself. It may also have written the last version, in a format that cdkd cannot
-    // judge.
+    // The record is not lost if the tool has destroyed the stack. If the last version has a newer format, cdkd cannot
+    // tell whether the delete was intended.
     let has_newer_format = |version: &StoredVersion| version.content == Content::OfNewerTool;
     if versions.is_removed_by_tool() || versions.earlier.first().is_some_and(has_newer_format) {
         return false;
     }
 
-    // cdkd deletes a record only if it is empty, if the stack was never deployed, or if its resources have moved to other stacks.
+    // cdkd deletes a record only if it is empty, if the stack was never deployed, or if its resources have moved to
+    // other stacks. The record is lost if the evidence rules these cases out.
     match (evidence, latest_noncurrent) {
         (Evidence::None, _) => false,
+        // The parent still lists this nested stack. Only an empty last version shows that the delete was intended.
         (Evidence::OfParent { is_deployed_by_cdkd }, last_version) => {
             is_deployed_by_cdkd && !last_version.is_some_and(Record::is_empty)
         }
-        (Evidence::OfRoot { traces, log }, None) => traces.prove_later_record(None, log),
+        // No version of the record is left, as in a copy of the bucket, so only the traces can show that it existed.
+        (Evidence::OfRoot { traces, log }, None) => {
+            let missing_record = None;
+            traces.prove_later_record(missing_record, log)
+        }
         (Evidence::OfRoot { traces, .. }, Some(last_version)) => {
+            // A destroy or a release empties the folder of the traces before it deletes the record.
             let is_folder_emptied = traces.objects.is_empty();
             !is_folder_emptied && !last_version.is_empty() && is_meant_to_stay(last_version, traces)
         }
@@ -489,10 +503,11 @@ fn is_older(
         let exceeds_clock_skew = noncurrent_written_at > written_at + CLOCK_SKEW;
         let is_behind =
             versions.is_earlier_version_back(written_at) || (exceeds_clock_skew && record.is_intact());
+        // An old copy does no harm if it differs from the latest version only in its last write.
         return is_behind && !latest_noncurrent.has_same_content(record);
     }
 
-    // No version is newer than the record. But the newer ones may have been deleted, or a copy of the bucket may lack
+    // No version is newer than the record. But newer versions may have been deleted, or a copy of the bucket may lack
     // them, so the traces decide.
     match evidence {
         Evidence::OfRoot { traces, log } => {

@@ -1,7 +1,8 @@
 //! Decides what replaces a [lost state record](super::lost), and what the action `restore` reports about it.
 //!
 //! The user chooses between two repairs: bring back the last version that cdkd wrote, or accept what the bucket has now (`--accept`).
-//! Both leave out resources that another stack manages by now, because a later deploy could otherwise delete them.
+//! Both repairs leave out the resources that another stack manages by now. For example, a table has moved to another
+//! stack since the restored version was written. With the table in this record, a later deploy could delete it.
 
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +75,7 @@ impl RestoredRecord {
     /// Restores the version that cdkd wrote last, without the resources that other stacks have taken over since.
     ///
     /// # Errors
-    /// Returns `StateRecordLost` if the bucket no longer has it.
+    /// Returns `StateRecordLost` if the bucket no longer has that version.
     pub fn from_last_version(
         lost: &LostRecord,
         is_in_other_stack: impl Fn(&ResourceState) -> bool,
@@ -89,7 +90,7 @@ impl RestoredRecord {
         };
 
         let mut forgotten = resources_only_in(lost.current_record(), Some(&record));
-        // During an unfinished move, it is correct that two stacks have the same resource.
+        // During an unfinished move, it is correct that two stacks have the same resource, so nothing is removed.
         if !record.has_unfinished_moves() {
             forgotten.extend(remove_foreign_resources(&mut record, is_in_other_stack));
         }
@@ -117,23 +118,25 @@ impl RestoredRecord {
         }
 
         let mut record = lost.current_record().cloned().unwrap_or_else(|| Record::new(&lost.key));
-        let of_other_stacks = remove_foreign_resources(&mut record, is_in_other_stack);
+        let foreign_resources = remove_foreign_resources(&mut record, is_in_other_stack);
 
-        // A record that names another stack, and has resources which another stack manages, is a copy of an existing
-        // stack's record. Nothing in it belongs to this stack, not even the exports.
-        let is_copy = lost.loss == Loss::OfAnotherStack && !of_other_stacks.is_empty();
+        // For example, somebody has copied the `state.json` of `Prod` to the key of `Staging`, and `Prod` still manages
+        // the resources. Nothing in the copy belongs to `Staging`, not even the exports.
+        let is_copy = lost.loss == Loss::OfAnotherStack && !foreign_resources.is_empty();
         if is_copy {
             record = Record::new(&lost.key);
         }
         record.assign_to(&lost.key);
 
         let mut forgotten = resources_only_in(lost.last_written.as_ref(), Some(&record));
-        forgotten.extend(of_other_stacks);
+        forgotten.extend(foreign_resources);
         forgotten.sort();
         forgotten.dedup();
 
+        // Accepting brings back no version, so the report has neither a time nor restored resources.
         let report = RestoreReport { loss: lost.into(), written_at: None, restored: Vec::new(), forgotten };
-        Ok(Self { record, is_deleted_after_write: is_copy || lost.loss == Loss::Missing, report })
+        let stack_keeps_no_record = is_copy || lost.loss == Loss::Missing;
+        Ok(Self { record, is_deleted_after_write: stack_keeps_no_record, report })
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Runs that have no app, such as a redeploy or a rollback, get their templates here. The core makes no requests, so
 //! [`RevisionSource`] names the S3 objects and the caller fetches them. [`is_obsolete`] says which saved objects can be deleted.
+//!
+//! Earlier versions of cdkd wrote no revisions, but *kept* a template for each record. For a stack that such a version
+//! has deployed last, the revision is assembled from the kept templates and from the settings in the record.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +33,8 @@ pub struct RevisionSource {
 enum Location {
     /// The record names the revision, and only cdkd has changed the stack since.
     Stored(Digest),
-    /// An earlier version of cdkd may have deployed the stack last.
+    /// The record names no usable revision, so an earlier version of cdkd or another tool has deployed the stack last.
+    /// Only the earlier version of cdkd has left kept templates.
     KeptTemplates(KeptTemplates),
     /// The stack has no revision. The text is the reason for the error message.
     Nowhere(&'static str),
@@ -43,15 +47,17 @@ struct KeptTemplates {
     settings: Box<Revision>,
     /// The paths of the stack and of its nested stacks, parents first.
     paths: Vec<StackPath>,
-    /// Whether the record names a revision, but a checksum shows that another tool or an earlier cdkd has changed the
-    /// records since. If not, the record names no revision. This only selects the error for a missing template.
+    /// This is true if the record names a revision, but a checksum shows that another tool or an earlier cdkd has
+    /// changed the records since. It is false if the record names no revision. It only selects the error for a missing
+    /// template.
     has_stale_revision: bool,
 }
 
 const DEPLOYED_BY_ANOTHER_TOOL: &str = "another tool has deployed it";
 
 impl RevisionSource {
-    /// `records` are those of the stack and its nested stacks by path, as they are stored.
+    /// Finds out where the revision of a stack is. `records` are the records of the stack and its nested stacks by
+    /// path. They must be as they are stored, because their checksums are verified.
     pub fn from_records<'r>(
         key: &RecordKey,
         prefix: &str,
@@ -169,15 +175,18 @@ impl Location {
             return Self::Nowhere("its app no longer has the stack, and cdkd is removing it");
         }
 
-        let has_stale_revision = match deploy.revision {
-            Some(digest) if is_revision_trusted(records) => return Self::Stored(digest),
-            Some(_) => true,
-            None if deploy.deployed => false,
-            None => return Self::Nowhere("no deploy of it has succeeded"),
-        };
+        let names_revision = deploy.revision.is_some();
+        if let Some(digest) = deploy.revision
+            && is_revision_trusted(records)
+        {
+            return Self::Stored(digest);
+        }
+        if !names_revision && !deploy.deployed {
+            return Self::Nowhere("no deploy of it has succeeded");
+        }
 
-        // The record names no revision, or a stale one. A deploy that publishes a revision deletes the kept templates,
-        // so any that exist now come from a later deploy by an earlier version of cdkd.
+        // The record names no revision, or a stale one. A deploy that publishes a revision deletes the kept templates.
+        // So if kept templates exist now, they are newer than the stale revision, and can be used.
         let settings = Box::new(Revision {
             parameters: deploy.parameters,
             tags: deploy.tags,
@@ -187,7 +196,7 @@ impl Location {
             ..Revision::default()
         });
         let paths = records.keys().map(|path| (*path).to_owned()).collect();
-        Self::KeptTemplates(KeptTemplates { settings, paths, has_stale_revision })
+        Self::KeptTemplates(KeptTemplates { settings, paths, has_stale_revision: names_revision })
     }
 }
 
@@ -214,9 +223,10 @@ pub fn means_no_usable_revision(error: &Error) -> bool {
 /// Whether an object in the [folder](RecordKey::templates) of a stack, or of one nested in it, can be deleted once these records
 /// are stored.
 ///
-/// Nothing is obsolete while the records have no valid revision. The scrub may need the old templates to learn which
-/// secrets to look for. This function ignores the history, so the caller has to keep its entries and the revisions that
-/// they name.
+/// Nothing is obsolete while the records have no valid revision, because a scrub may then need the old templates to
+/// learn which secrets to look for.
+///
+/// This function ignores the history. The caller has to keep the history entries, and the revisions that they name.
 pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bool {
     let Some(digest) = records.revision() else { return false };
     if !records.is_intact() {

@@ -75,8 +75,11 @@ impl Schedule {
         Self { steps, done, ..Self::default() }
     }
 
-    /// Returns what a step needs, each with the moment at which it became done or usable, if it has.
-    fn needs<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = (&'s ResourceAddress, Option<usize>)> {
+    /// Returns each need of a step with the moment at which it was fulfilled, or with `None` if the step still waits.
+    fn needs_with_moments<'s>(
+        &'s self,
+        step: &'s Step,
+    ) -> impl Iterator<Item = (&'s ResourceAddress, Option<usize>)> {
         let done = step.needs.done.iter().map(|need| (need, self.done.get(need).copied()));
         let usable = step.needs.usable.iter().map(|need| (need, self.usable_since(need)));
         done.chain(usable)
@@ -92,11 +95,12 @@ impl Schedule {
         if self.done.contains_key(&step.id) || self.started.contains(&step.id) {
             return false;
         }
-        self.needs(step).all(|(_, moment)| moment.is_some())
+        self.needs_with_moments(step).all(|(_, moment)| moment.is_some())
     }
 
-    /// Starts the next step and returns its id. Of the steps that need nothing more, it chooses the one with the
-    /// largest weight, and the first of several. The step counts as running until [`finish`](Self::finish).
+    /// Starts the next step and returns its id. Of the steps that need nothing more, it chooses the step with the
+    /// largest weight. Among equal weights, the step that was given first wins. The step counts as running until
+    /// [`finish`](Self::finish).
     pub fn start(&mut self) -> Option<ResourceAddress> {
         if self.stopped {
             return None;
@@ -109,7 +113,8 @@ impl Schedule {
         Some(id)
     }
 
-    /// Notes that a step has ended. `is_done` says whether the steps that need it may start.
+    /// Notes that a step has ended. With `is_done`, the steps that need it may start. A failed step ends without being
+    /// done.
     pub fn finish(&mut self, address: &ResourceAddress, is_done: bool) {
         self.running.remove(address);
         if is_done {
@@ -124,8 +129,9 @@ impl Schedule {
         self.usable.entry(address.to_owned()).or_insert(self.latest_moment);
     }
 
-    /// Puts a running step back, because it needs an attribute that a usable resource does not have yet. From now on,
-    /// usable is not enough for this step: it starts again once everything that it needs is done.
+    /// Puts a running step back, because it needs an attribute that a usable resource does not have yet. For example,
+    /// a function needs the stream ARN of a table that AWS is still creating. From now on, usable is not enough for
+    /// this step: it starts again once everything that it needs is done.
     pub fn put_back(&mut self, address: &ResourceAddress) {
         self.running.remove(address);
         self.started.remove(address);
@@ -140,9 +146,11 @@ impl Schedule {
         self.idle.insert(address.to_owned());
     }
 
-    /// Returns the step that has held another one up: of the steps that it needs, the one that became done or usable
-    /// last. If that step had nothing to do, the search goes on with what that step has waited for. If it finds only
-    /// steps that had nothing to do, the first of them is returned.
+    /// Returns the step that has held up the step at `address`. That is the need which became done or usable last.
+    ///
+    /// A need that had nothing to do is passed over. For example, a function waits for an unchanged policy, which has
+    /// waited for the update of a table. The result is then the table. If no step in that chain had anything to do,
+    /// the result is the direct need, here the policy.
     pub fn waited_for(&self, address: &ResourceAddress) -> Option<&ResourceAddress> {
         let direct_reason = self.last_fulfilled_need(address)?;
 
@@ -159,7 +167,8 @@ impl Schedule {
         let step = self.steps.iter().find(|step| step.id == address)?;
 
         let mut fulfilled = Vec::new();
-        for (need, moment) in self.needs(step) {
+        for (need, moment) in self.needs_with_moments(step) {
+            // A needed id without a step counts as done from the start, and so has held nothing up.
             let is_step = self.steps.iter().any(|step| step.id == *need);
             if is_step && let Some(moment) = moment {
                 fulfilled.push((need, moment));
@@ -172,7 +181,7 @@ impl Schedule {
     /// Returns the steps that have not started, each with those that it still needs.
     pub fn waiting(&self) -> impl Iterator<Item = (&ResourceAddress, Vec<&ResourceAddress>)> {
         self.steps.iter().filter(|step| !self.started.contains(&step.id)).map(|step| {
-            let needs = self.needs(step).filter(|(_, moment)| moment.is_none());
+            let needs = self.needs_with_moments(step).filter(|(_, moment)| moment.is_none());
             (&step.id, needs.map(|(need, _)| need).collect())
         })
     }

@@ -57,8 +57,7 @@ pub use table::type_names;
 pub use tags::{TagShape, Tagging};
 pub(crate) use value_type::ValueType;
 
-/// An operation that Cloud Control may offer for a resource type. Without the handler in the schema, it does
-/// not.
+/// An operation of Cloud Control. A resource type supports the operation only if its schema lists this handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum Handler {
@@ -154,7 +153,7 @@ fn is_valid_in_type_name(part: &str) -> bool {
     part.len() >= 2 && part.chars().all(|letter| letter.is_ascii_alphanumeric())
 }
 
-/// Parts of names, in lower case, that secrets have.
+/// The words that mark a name as the name of a secret, in lower case.
 const SECRET_WORDS: [&str; 8] =
     ["password", "passphrase", "secret", "token", "credential", "apikey", "privatekey", "connectionstring"];
 
@@ -163,24 +162,27 @@ pub(crate) fn has_secret_word(name: &str) -> bool {
     SECRET_WORDS.iter().any(|word| name.contains(word))
 }
 
-/// Masks the texts in an attribute that may be secrets by their names, at any depth.
+/// Masks the texts in an attribute whose names suggest a secret, at any depth. For example, `Password` is masked, and
+/// so is `Credentials.Key`. `SecretArn` and `Credentials.UserName` are not.
 pub fn mask_secrets(name: &str, value: &mut Value) {
     let is_inside_secret = false;
-    mask(name, is_inside_secret, value);
+    mask_at_any_depth(name, is_inside_secret, value);
 }
 
 /// Does the work of [`mask_secrets`]. `is_inside_secret` says whether an enclosing value has a name that suggests a secret.
-fn mask(name: &str, is_inside_secret: bool, value: &mut Value) {
+fn mask_at_any_depth(name: &str, is_inside_secret: bool, value: &mut Value) {
     let lower_case_name = name.to_lowercase();
-    // A field such as `SecretArn` only refers to a secret.
+    // A field such as `SecretArn` or `TokenIds` only refers to secrets.
     let is_reference =
         ["arn", "id", "name"].iter().any(|end| lower_case_name.trim_end_matches('s').ends_with(end));
     let may_be_secret = !is_reference && (is_inside_secret || has_secret_word(&lower_case_name));
     match value {
         Value::Object(fields) => {
-            fields.iter_mut().for_each(|(field, value)| mask(field, may_be_secret, value));
+            fields.iter_mut().for_each(|(field, value)| mask_at_any_depth(field, may_be_secret, value));
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| mask(name, is_inside_secret, item)),
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| mask_at_any_depth(name, is_inside_secret, item));
+        }
         Value::String(text) if may_be_secret => MASK.clone_into(text),
         _ => {}
     }
@@ -236,8 +238,8 @@ impl TypeSchema {
         let create_only = paths("createOnlyProperties");
         let write_only = paths("writeOnlyProperties");
 
-        // Some schemas also declare a property read-only that a create may set
-        // (`AWS::Signer::SigningProfile.ProfileName`).
+        // Some schemas declare a property read-only although a create may set it, such as the `ProfileName` of an
+        // `AWS::Signer::SigningProfile`. A property that is also create-only or write-only counts as settable.
         let mut read_only = paths("readOnlyProperties");
         read_only.retain(|path| !create_only.iter().chain(&write_only).any(|settable| path.covers(settable)));
         let set_by_aws =
@@ -269,15 +271,17 @@ impl TypeSchema {
             .all(|handler| self.handlers.contains(handler))
     }
 
-    /// Whether Cloud Control can also update them. If not, every change replaces the resource.
+    /// Whether Cloud Control can create, read, update and delete resources of this type. If only the update is missing,
+    /// every change replaces the resource.
     pub fn mutable(&self) -> bool {
         self.provisionable() && self.handlers.contains(&Handler::Update)
     }
 
-    /// Whether a change at this path may change a create-only property: at the path, below it or above it.
+    /// Whether a change at this path may change a create-only property.
     ///
-    /// A change above the property may leave the property itself as it is. [`Self::changed_create_only`]
-    /// compares the values.
+    /// For example, if `Config/Name` is create-only, this is true for `Config/Name`, for every path inside it, and for
+    /// `Config`. A change of `Config` may still leave the name as it is. [`Self::changed_create_only`] compares the
+    /// values.
     pub fn is_create_only(&self, changed: &PropertyPath) -> bool {
         self.create_only.iter().any(|path| path.touches(changed))
     }
@@ -289,8 +293,8 @@ impl TypeSchema {
 
     /// Whether a resource with these properties can have an attribute of this name (`Fn::GetAtt`).
     ///
-    /// The table lacks properties that accept any value, so those that the template sets count as well. If
-    /// nothing is known about the type, every attribute is possible.
+    /// The table lacks the properties that accept any JSON value, so every property that the template sets counts as a
+    /// possible attribute too. If nothing is known about the type, every attribute is possible.
     pub fn may_have_attribute(&self, name: &str, properties: &Value) -> bool {
         let known_names = self.attribute_names();
         let accepts_any_name = known_names.is_empty() || known_names.contains(&"*");
@@ -489,7 +493,7 @@ fn is_type(node: &Value, name: &str) -> bool {
     }
 }
 
-/// Follows `$ref` within a schema.
+/// Returns the node of `schema` to which the `$ref` of `node` leads, or `node` itself if it has no `$ref`.
 fn resolve<'s>(schema: &'s Value, mut node: &'s Value) -> Option<&'s Value> {
     // Longer chains do not occur, and the limit ends a cycle.
     for _ in 0..8 {

@@ -34,7 +34,8 @@ pub struct NameRule {
     pub separator: Option<char>,
     /// An ending that the name needs if a certain property is true.
     pub suffix: Option<Suffix>,
-    /// Beginnings that the service reserves, in lower case. If the name of the stack has one, `cdkd` is put before it.
+    /// Beginnings that the service reserves, in lower case. If the name of the stack begins with such a prefix, `cdkd`
+    /// is put before it. For example, the names of SSM parameters in the stack `AwsDemo` begin with `cdkd-AwsDemo`.
     pub reserved: &'static [&'static str],
     /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
     pub named_otherwise_by: &'static [&'static str],
@@ -99,8 +100,8 @@ impl NameRule {
             stack = format!("cdkd{separator}{stack}");
         }
         let logical_id = self.with_allowed_characters(seed.logical_id.as_str());
-        // If there is not enough room, the name of the stack is shortened first, but not below half of the
-        // room.
+        // If both names do not fit, the name of the stack is shortened first, but not below half of the room. The
+        // logical id gets the rest. With room for 20 characters, two names of 15 characters each are cut to 10.
         let room_for_names = room_before_hash.saturating_sub(separator.len());
         let room_for_stack = room_for_names.saturating_sub(logical_id.len()).max(room_for_names / 2);
         let stack = self.shorten(&stack, room_for_stack);
@@ -136,8 +137,8 @@ impl NameRule {
     /// characters are known.
     ///
     /// If the schema does not say which characters are allowed, cdkd sets no name, and AWS generates one. A
-    /// name that the service refuses would break a correct template. [`apply_naming_facts`] adds naming rules for
-    /// some of these types.
+    /// guessed name that the service refuses would break a correct template. [`apply_naming_facts`] adds naming rules
+    /// for some of these types.
     pub(super) fn from_schema(type_name: &str, schema: &Value) -> Option<Self> {
         let property = find_name_property(type_name, schema)?;
 
@@ -180,7 +181,8 @@ impl fmt::Display for NameRule {
     }
 }
 
-/// Returns the property that most likely is the optional name of a type. It is among those that cannot be changed.
+/// Returns the property that most likely is the optional name of a type. Only a property that is create-only or a part
+/// of the identifier can be the name.
 fn find_name_property(type_name: &str, schema: &Value) -> Option<String> {
     let last_part_of_type = type_name.rsplit("::").next()?.to_ascii_lowercase();
     let mut unchangeable = top_level_properties(schema, "createOnlyProperties");
@@ -189,7 +191,8 @@ fn find_name_property(type_name: &str, schema: &Value) -> Option<String> {
     // cdkd sets no property that AWS or the template has to set.
     let mut set_by_others = top_level_properties(schema, "readOnlyProperties");
     set_by_others.extend(read_strings(schema.get("required")));
-    // Nor does it set one that a rule of the schema mentions, because that might break the rule.
+    // A schema may restrict which properties go together, for example with `oneOf`. A generated name could break such
+    // a rule, so cdkd sets no property that a rule mentions.
     let combination_rules: String =
         ["oneOf", "anyOf", "allOf", "requiredXor", "requiredOr", "dependentExcluded"]
             .iter()
@@ -198,7 +201,8 @@ fn find_name_property(type_name: &str, schema: &Value) -> Option<String> {
 
     let mut candidates: Vec<(usize, String)> = Vec::new();
     for property in unchangeable {
-        if set_by_others.contains(&property) || combination_rules.contains(&format!("\"{property}\"")) {
+        let is_mentioned_in_rule = combination_rules.contains(&format!("\"{property}\""));
+        if set_by_others.contains(&property) || is_mentioned_in_rule {
             continue;
         }
         if let Some(rank) = rank_as_name(&property, &last_part_of_type) {
@@ -303,7 +307,8 @@ impl Pattern {
         let classes = parse_classes(pattern)?;
         let (_, after_first) = classes.split_first()?;
 
-        // The names that cdkd creates start with a letter, and may have letters and digits at any other position.
+        // The names that cdkd creates start with a letter, and may have letters and digits at any other position. So
+        // the first class may lack digits, as in `[a-z][a-z0-9]*`, but only if it matches a single character.
         let allows_digits = all_allow(after_first, DIGITS) && all_repeated_allow(&classes, DIGITS);
         if !allows_digits || !all_allow(&classes, LOWER) {
             return None;
@@ -323,7 +328,8 @@ fn all_allow(classes: &[RepeatedClass], characters: &str) -> bool {
     classes.iter().all(|class| class.characters.contains_all(characters))
 }
 
-/// Like [`all_allow`], but skips the classes that match only one character. Those usually restrict the first or last one of a name.
+/// Like [`all_allow`], but skips the classes that match only one character. Such a class usually restricts the first
+/// or the last character of a name, as in `[a-z][a-z0-9-]*[a-z0-9]`, and cdkd puts no separator there.
 fn all_repeated_allow(classes: &[RepeatedClass], characters: &str) -> bool {
     let mut repeated = classes.iter().filter(|class| class.max_repetitions != Some(1));
     repeated.all(|class| class.characters.contains_all(characters))
@@ -401,7 +407,7 @@ fn parse_quantifier(text: &str) -> Option<(Option<usize>, &str)> {
     Some((max_repetitions, rest))
 }
 
-/// Applies the facts about a type to the rule for its name.
+/// Replaces, removes or completes the naming rule of a schema with the `NameFacts` of its type.
 pub(super) fn apply_naming_facts(schema: &mut TypeSchema) {
     let facts = facts(&schema.type_name);
     match facts.names.naming {
