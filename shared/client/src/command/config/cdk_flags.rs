@@ -1,7 +1,12 @@
-//! Tables that say how `cdkdctl` treats the flags, settings and commands of aws-cdk 2.1149 that it does not have itself.
+//! Tables that say how `cdkdctl` treats the flags, settings and commands of aws-cdk 2.1149 that it does not have
+//! itself.
 //!
-//! Scripts written for `cdk` should keep working, but must never silently do something else. So each such flag is ignored, passed on to the
-//! CDK CLI, or refused with advice. `command_line` looks flags up with [`treatment_of`]. All lists here are strings of words separated by spaces.
+//! Scripts written for `cdk` should keep working, but must never silently do something else. So each such flag is
+//! ignored, passed on to the CDK CLI, or refused with advice. `command_line` looks flags up with [`treatment_of`]. All
+//! lists here are strings of words separated by spaces.
+//!
+//! The first table that has a flag decides: `COMMAND_RULES`, `IGNORED_FLAGS`, `PASSED_ON_FLAGS`, and last
+//! `REFUSED_FLAGS_AND_SETTINGS`. A flag that `cdkdctl` defines itself for a command never reaches these tables.
 
 use self::Advice::{Text, WithCommand};
 use std::fmt;
@@ -17,12 +22,14 @@ use crate::deploy::approve::LEVELS;
 /// How a flag of the CDK CLI is treated.
 #[derive(Clone, Copy, Debug)]
 pub enum Treatment {
-    /// It cannot change the result.
+    /// The flag cannot change the result, as with `--progress`, and is dropped.
     Ignored,
-    /// The CDK command line tool gets it when it runs the app.
+    /// The flag affects the synthesis, as `--lookups` does. The CDK CLI gets it when it runs the app.
     PassedOn,
-    /// It would change the result, so it is an error, unless its value is one of the words in `unless`. A switch has
-    /// the value `true` or `false`. With an empty `unless`, the flag is always refused.
+    /// The flag would change the result, so it is an error with the advice `instead`.
+    ///
+    /// `unless` lists the values that are harmless. For example, `--execute` has `unless: "true"`, so only
+    /// `--no-execute` is refused. If `unless` is empty, the flag is always refused.
     Refused { unless: &'static str, instead: Advice },
 }
 
@@ -52,6 +59,7 @@ const IGNORED_FLAGS: &str = "--progress --ec2creds -i --asset-parallelism --asse
 const PASSED_ON_FLAGS: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
     --validation --build --unstable --trace --debug --debug-app --debug-cli --plugin";
 
+/// Says that each of the `commands` treats each of the `flags` in one way.
 struct CommandRule {
     flags: &'static str,
     commands: &'static str,
@@ -65,8 +73,8 @@ const COMMAND_RULES: &[CommandRule] = &[
         commands: "plan list synth publish-assets gc doctor",
         treatment: Treatment::Ignored,
     },
-    // In CDK, `--force` publishes assets that exist already. cdkd needs no such flag, because it skips an asset only
-    // if its `ETag` proves that it has the right content.
+    // In CDK, `--force` publishes an asset again although it exists. cdkd needs no such flag. It skips an asset only
+    // if the `ETag` proves that the stored object has the right content.
     CommandRule { flags: "--concurrency --force", commands: "publish-assets", treatment: Treatment::Ignored },
     CommandRule {
         flags: "--strict --ignore-errors",
@@ -165,18 +173,20 @@ const RELEASE_RESOURCE: Advice = WithCommand(|| {
     )
 });
 
+/// A feature of CDK that `cdkdctl` lacks, with the flags and the keys of `cdk.json` that ask for it.
 struct Refusal {
+    /// The flags that are an error. The list is empty if the feature has only a key.
     flags: &'static str,
     /// The values with which the flags are harmless. If it is empty, they are always refused.
     unless: &'static str,
-    /// The keys of `cdk.json` that get the same advice. This table refuses no key, and only adds a note for it
-    /// (`unused_settings`).
+    /// The keys for which `unused_settings` returns a note with the advice. A key is no error, except that
+    /// `check_connection` refuses the `NETWORK_SETTINGS`.
     keys: &'static str,
     instead: Advice,
 }
 
-/// The flags and settings that would change the result. Keys that only affect `cdk synth` are not listed, because the CDK CLI reads them
-/// itself.
+/// The flags and settings that would change the result. Keys that only affect `cdk synth` are not listed, because the
+/// CDK CLI reads them itself.
 const REFUSED_FLAGS_AND_SETTINGS: &[Refusal] = &[
     Refusal {
         flags: "--ignore-errors",
@@ -197,6 +207,7 @@ const REFUSED_FLAGS_AND_SETTINGS: &[Refusal] = &[
         keys: "caBundlePath",
         instead: Text("set `AWS_CA_BUNDLE`"),
     },
+    // In CDK, `-r` and `--role-arn` name the service role of CloudFormation. `cdkdctl` has its own `--role-arn`.
     Refusal {
         flags: "-r",
         unless: "",
@@ -259,6 +270,7 @@ const REFUSED_FLAGS_AND_SETTINGS: &[Refusal] = &[
             "cdkd always compares the app with the deployed stack; to compare it with a file, use `cdk diff --template`",
         ),
     },
+    // These keys are named after commands, and contain options for them.
     Refusal {
         flags: "",
         unless: "",
@@ -346,7 +358,8 @@ pub fn treatment_of(flag: &str, command: &str) -> Option<Treatment> {
     Some(Treatment::Refused { unless: refusal.unless, instead: refusal.instead })
 }
 
-/// Refuses the settings with which CDK would reach AWS in another way, or with other credentials.
+/// Fails if the CDK CLI would reach AWS in another way than `cdkdctl`, or with other credentials. For example,
+/// `cdk.json` has a `proxy`, which `cdkdctl` does not read, and `HTTPS_PROXY` is not set.
 pub fn check_connection(settings: &Settings) -> Result<()> {
     let refusal = |setting: &str, variable_to_set: &str| {
         Error::with_code(Code::InvalidInput, format!("cdkdctl does not use {setting}"))

@@ -1,11 +1,14 @@
-//! Rewrites a command line that may have been written for the CDK CLI into one that clap can parse. Flags of `cdkdctl` are normalized.
-//! Flags that only the CDK CLI has are ignored, set aside for it, or refused, as `cdk_flags` says.
+//! Rewrites a command line that may have been written for the CDK CLI into one that clap can parse. Flags of `cdkdctl`
+//! are normalized. Flags that only the CDK CLI has are ignored, set aside for it, or refused, as `cdk_flags` says.
 //!
-//! The CDK CLI takes flags before the command, too, and each in several spellings: `--asset-prebuild`, `--assetPrebuild`,
-//! `--no-asset-prebuild`, `--asset-prebuild=false` and `--asset-prebuild false`.
+//! The CDK CLI takes flags before the command, too, and each in several spellings: `--asset-prebuild`,
+//! `--assetPrebuild`, `--no-asset-prebuild`, `--asset-prebuild=false` and `--asset-prebuild false`.
 //!
 //! For example, `--no-notices deploy --progress events Api` becomes `deploy Api` for clap. `--notices=false` is kept
-//! for the CDK CLI, and `--progress` is dropped. In this file, a flag is *own* if `cdkdctl` defines it in clap.
+//! for the CDK CLI, and `--progress` is dropped.
+//!
+//! In this file, a flag is *own* if `cdkdctl` defines it in clap. A *switch* is a flag that is on or off, such as
+//! `--quiet`. An *option* is an entry of `cdk_options.rs`, which has all spellings of one flag of the CDK CLI.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -17,10 +20,11 @@ use super::cdk_flags::{self, Treatment, list_contains};
 use super::cdk_options::{self, CdkOption};
 use super::origin::{Origin, Setting};
 
-/// These commands change nothing, so they can safely ignore a flag that another command would refuse.
+/// The commands that change nothing. They can safely ignore a flag such as `--express`, which `deploy` refuses.
 const READ_ONLY_COMMANDS: &str = "plan list synth";
 
-/// A command line, split by who gets its arguments. Variables and keys of `cdk.json` are [added](Self::add) to it as flags.
+/// A command line, split by who gets its arguments. Variables and keys of `cdk.json` are [added](Self::add) to it as
+/// flags.
 pub struct CommandLine<'c> {
     /// The clap definition of `cdkdctl` itself, with the global flags.
     root: &'c Command,
@@ -40,8 +44,8 @@ pub struct CommandLine<'c> {
 type RemainingWords = Peekable<std::vec::IntoIter<OsString>>;
 
 impl<'c> CommandLine<'c> {
-    /// Translates a command line, which begins with the name of the program. For a refused flag, the error says what to use instead. Words
-    /// that neither tool knows are left for clap to report.
+    /// Translates a command line, which begins with the name of the program. For a refused flag, the error says what to
+    /// use instead. Words that neither tool knows are left for clap to report.
     pub fn translate(root: &'c Command, line: impl IntoIterator<Item = OsString>) -> Result<Self, String> {
         let mut words: Vec<OsString> = line.into_iter().collect();
 
@@ -75,7 +79,8 @@ impl<'c> CommandLine<'c> {
         self.command.get_name()
     }
 
-    /// Adds a setting as a flag, unless that flag has been given already.
+    /// Adds a variable or a key of `cdk.json` as a flag, unless that flag has been given already. Fails if the flag is
+    /// refused.
     pub fn add(&mut self, Setting { flag, values, origin }: Setting) -> Result<(), String> {
         if self.has(flag) {
             return Ok(());
@@ -123,8 +128,7 @@ impl<'c> CommandLine<'c> {
                     self.own.push(word);
                 }
             } else {
-                // `Flag::parse` takes only one letter after a single dash. So this is a word such as `-fe`, which
-                // clap splits, or no flag at all.
+                // The word is a positional argument, the value of a flag, or several short flags such as `-fe`.
                 self.record_short_flags(&word.to_string_lossy());
                 self.own.push(word);
             }
@@ -138,6 +142,7 @@ impl<'c> CommandLine<'c> {
             let flag = format!("-{letter}");
             let Some(definition) = self.find_own_flag(&flag) else { return };
             self.origins.insert(self.name_of(&flag), Origin::Flag);
+            // The rest of the word is the value of this flag, such as `stage=dev`.
             if takes_value(definition) {
                 return;
             }
@@ -149,11 +154,12 @@ impl<'c> CommandLine<'c> {
         own_flag([self.command, self.root], name)
     }
 
-    /// Adds a flag to `own` if `cdkdctl` has it, and returns whether the flag was handled. The result is also false
-    /// for an own flag in an invalid form, such as `--no-app` or `--quiet=maybe`, which is left for clap to report. A
-    /// boolean flag may exist as `--x`, as `--no-x`, or as both.
+    /// Adds a flag to `own`, spelled as clap expects it. For example, `--rollback=false` becomes `--no-rollback`.
+    ///
+    /// Returns false if `cdkdctl` does not have the flag. Also returns false for an invalid form, such as `--no-app` or
+    /// `--quiet=maybe`, which is left for clap to report.
     fn take_own_flag(&mut self, flag: &Flag, remaining_words: &mut RemainingWords) -> bool {
-        // `positive` defines `--x`, and `negative` defines `--no-x`.
+        // clap may define a switch as `--x` (`positive`), as `--no-x` (`negative`), or as both.
         let positive = self.find_own_flag(&flag.name);
         let negative =
             flag.name.strip_prefix("--").and_then(|long| self.find_own_flag(&format!("--no-{long}")));
@@ -178,14 +184,15 @@ impl<'c> CommandLine<'c> {
         let Some(is_on) = flag.take_switch_value(remaining_words) else { return false };
         let on_spelling = positive.and_then(long_spelling);
         let off_spelling = negative.and_then(long_spelling);
-        // If a boolean flag is repeated, the last occurrence wins.
+        // If a switch is repeated, the last occurrence wins, so the earlier ones are removed.
         self.own.retain(|word| Some(word) != on_spelling.as_ref() && Some(word) != off_spelling.as_ref());
-        // If clap has only the opposite spelling, nothing is added, because its absence means the same.
+        // clap has no `--no-quiet`, for example. So nothing is added for `--quiet=false`, which leaves the switch off.
         self.own.extend(if is_on { on_spelling } else { off_spelling });
         true
     }
 
-    /// Handles a flag that only the CDK CLI has, and returns whether this is such a flag. `typed_word` is the flag as it was typed.
+    /// Handles a flag that only the CDK CLI has, and returns whether this is such a flag. `typed_word` is the flag as
+    /// it was typed.
     fn take_cdk_flag(
         &mut self,
         flag: &Flag,
@@ -199,7 +206,7 @@ impl<'c> CommandLine<'c> {
             return Ok(self.take_own_flag(&json_flag, remaining_words));
         }
 
-        // `take_own_flag` has rejected the form of this own flag, so clap has to report it.
+        // An own flag gets here only in an invalid form, such as `--quiet=maybe`. clap has to report that.
         if self.is_own(name) {
             return Ok(false);
         }
@@ -215,8 +222,9 @@ impl<'c> CommandLine<'c> {
             Treatment::Refused { unless, .. } if list_contains(unless, &value) => {}
             Treatment::Refused { unless, instead } => {
                 // The message shows the value only if that is the problem, as in `--method=prepare-change-set`.
-                let has_no_harmless_value = unless.is_empty();
-                let shown_flag = if has_no_harmless_value || flag.is_bare_switch(&value) {
+                // `--proxy=URL` is refused with any value, and `--no-staging` was typed without a value.
+                let is_always_refused = unless.is_empty();
+                let shown_flag = if is_always_refused || flag.is_bare_switch(&value) {
                     typed_word.split('=').next().unwrap_or_default()
                 } else {
                     &flag_with_value
@@ -230,9 +238,12 @@ impl<'c> CommandLine<'c> {
     /// Returns how this command treats an option of the CDK CLI. `None` leaves it to clap, which reports an unknown
     /// flag.
     ///
-    /// The tables in `cdk_flags` decide, with one exception. The CDK CLI ignores an option that belongs to another of
-    /// its commands, such as `--hotswap` in `cdk diff`. `cdkdctl` ignores it too, with a note, if the tables do not
-    /// list it, or if they refuse it but this command changes nothing.
+    /// Usually the tables in `cdk_flags.rs` decide. But the CDK CLI ignores an option that belongs to another of its
+    /// commands, such as `--hotswap` in `cdk diff`. `cdkdctl` ignores such an option too, and adds a note, in two
+    /// cases:
+    ///
+    /// - The tables do not list the option.
+    /// - The tables refuse the option, but this command changes nothing, as in `plan --express`.
     fn choose_treatment(&mut self, option: CdkOption) -> Option<Treatment> {
         let command = self.command();
         let listed_treatment =
@@ -256,8 +267,8 @@ impl<'c> CommandLine<'c> {
     }
 }
 
-/// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of
-/// one. `true` and `false` count as values of a switch before them.
+/// Returns the position and the name of the command, such as `deploy` in `--profile dev --ci true deploy`. It is the
+/// first word that is neither a flag nor the value of a flag. `true` and `false` always count as values.
 fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w str)> {
     let mut words = words.iter().map(|word| word.to_str().unwrap_or_default()).enumerate().skip(1);
     while let Some((position, word)) = words.next() {
@@ -308,6 +319,7 @@ fn parse_bool(value: &str) -> Option<bool> {
     value.parse().ok()
 }
 
+/// One word of the command line that is a flag, such as `--no-assetPrebuild` or `-c=stage=dev`.
 struct Flag {
     /// The name with its dashes, in kebab case and without `no-`.
     name: String,
@@ -331,7 +343,8 @@ impl Flag {
         Some(Self { name: format!("--{}", positive.unwrap_or(&long)), is_negated: positive.is_some(), value })
     }
 
-    /// Returns whether a boolean flag is on, and consumes a following `true` or `false`. Returns `None` if the value after `=` is neither.
+    /// Returns whether a switch is on, and consumes a following `true` or `false`. Returns `None` if the value after
+    /// `=` is neither.
     fn take_switch_value(&self, rest: &mut RemainingWords) -> Option<bool> {
         let value = if let Some(value) = &self.value {
             parse_bool(value)?
@@ -342,7 +355,8 @@ impl Flag {
         Some(if self.is_negated { !value } else { value })
     }
 
-    /// Returns the value of a flag of the CDK CLI, and consumes the next word if that is the value. A switch has `true` or `false`.
+    /// Returns the value of a flag of the CDK CLI, and consumes the next word if that is the value. A switch has `true`
+    /// or `false`.
     fn take_value(&self, option: CdkOption, rest: &mut RemainingWords) -> Result<String, String> {
         let name = &self.name;
         if self.is_negated || !option.takes_value() {
@@ -359,7 +373,8 @@ impl Flag {
         next_word.and_then(|word| word.into_string().ok()).ok_or_else(|| format!("`{name}` needs a value"))
     }
 
-    /// Whether this is a switch that was typed without a value, such as `--no-staging`. `value` is the result of [`Self::take_value`].
+    /// Whether this is a switch that was typed without a value, such as `--no-staging`. `value` is the result of
+    /// [`Self::take_value`].
     fn is_bare_switch(&self, value: &str) -> bool {
         let implied_value = if self.is_negated { "false" } else { "true" };
         self.value.is_none() && value == implied_value

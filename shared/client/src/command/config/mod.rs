@@ -1,8 +1,9 @@
-//! Combines the command line, environment variables such as `CDK_PROFILE`, and the keys of `cdk.json` into one [`Config`]. `main` calls
-//! [`resolve`] once, before any command runs.
+//! Combines the command line, environment variables such as `CDK_PROFILE`, and the keys of `cdk.json` into one
+//! [`Config`]. `main` calls [`resolve`] once, before any command runs.
 //!
-//! Each option is declared only as a flag. A variable or a key is turned into that flag and added to the command line before clap parses
-//! it, so no command can treat the three differently by mistake. A flag overrides a variable, and a variable overrides a key.
+//! Each option is declared only as a flag. A variable or a key is turned into that flag and added to the command line
+//! before clap parses it, so no command can treat the three differently by mistake. A flag overrides a variable, and a
+//! variable overrides a key.
 //!
 //! Four types have similar names. `Settings` is the content of `cdk.json` and `~/.cdk.json`. A `Setting` is one flag
 //! that was made from a variable or a key. `Arguments` is the parsed command with its `Config`, and `Config` has the
@@ -74,7 +75,8 @@ pub struct Config {
     /// The region for stacks that specify none. It is also where cdkd is looked for if the environment has no region.
     #[arg(skip)]
     pub region: Option<String>,
-    /// A copy of `region`, set at sign-in if cdkd was found only thanks to this command's arguments. Commands in hints then need it too.
+    /// The region that a command in a hint needs as `AWS_REGION` to find cdkd. `account::sign_in` sets it if only this
+    /// command knows the region, for example from `--region`. `AccountFlags` shares the cell, and reads it later.
     #[arg(skip)]
     pub fallback_region: Arc<OnceLock<String>>,
     /// The path of cdkd's roles in other accounts.
@@ -94,6 +96,7 @@ pub struct Config {
     /// What the user has to be told about settings without an effect.
     #[arg(skip)]
     pub notes: Vec<String>,
+    /// Where each flag comes from, by the name that `origin` takes.
     #[arg(skip)]
     origins: BTreeMap<String, Origin>,
 }
@@ -118,8 +121,10 @@ impl Config {
         self.origin(name) == Some(&Origin::Flag)
     }
 
-    /// Whether a setting would be missing from the next command in this folder, so that a command in a hint has to repeat the flag. A key
-    /// would be missing if the command line names the app, because the next command may then read another `cdk.json`.
+    /// Whether a command in a hint has to repeat a flag, because the user's next command would not get its value.
+    ///
+    /// A variable is still set for the next command, and a flag is not. A key of `cdk.json` is lost if the command line
+    /// names the app: `deploy ../shop` reads `../shop/cdk.json`, but a later `logs` does not.
     pub fn is_only_for_this_command(&self, name: &str) -> bool {
         match self.origin(name) {
             Some(Origin::Flag) => true,
@@ -128,7 +133,8 @@ impl Config {
         }
     }
 
-    /// Adds this command's app, context, output folder and region to a command that is suggested in a hint.
+    /// Adds this command's app, context, output folder and region to a command that is suggested in a hint. Only values
+    /// from the command line are added.
     pub fn with_same_app(&self, command: NextCommand) -> NextCommand {
         let AppOptions { app, context, output } = &self.app_options;
         let mut command = command.with_app_arguments(self.app_path.as_deref().and_then(Path::to_str));
@@ -159,8 +165,8 @@ impl Config {
         self.origin("yes").is_some() && self.origin("dry-run").is_none()
     }
 
-    /// Returns the region if `--region` is on the command line. Unlike a variable or a key, the flag also excludes deployed stacks in other
-    /// regions.
+    /// Returns the region if `--region` is on the command line. Unlike a variable or a key, the flag also excludes
+    /// deployed stacks in other regions.
     pub fn region_on_command_line(&self) -> Option<&str> {
         if self.is_on_command_line("region") { self.region.as_deref() } else { None }
     }
@@ -180,6 +186,7 @@ impl Config {
         if choices.is_empty() { None } else { Some(choices.join(", and ")) }
     }
 
+    /// Stores the positional arguments, as `argument::split` has divided them into an app and stacks.
     fn set_app(&mut self, argument: &AppArgument) {
         self.app_path.clone_from(&argument.path);
         self.stacks.clone_from(&argument.stacks);
@@ -217,6 +224,9 @@ pub fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Ar
 }
 
 /// Parses the command line together with the variables and the settings files that apply to it.
+///
+/// clap parses the line twice. The first parse has the flags and the variables, and finds the app. The second parse
+/// also has the keys of that app's `cdk.json`.
 pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let root = definition();
     let mut line = CommandLine::translate(&root, line)
@@ -230,7 +240,6 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let mut added_settings = origin::from_variables(&line, &variables::all());
     add_settings_as_flags(&mut line, &added_settings)?;
 
-    // A first parse is needed to find the app, and so the `cdk.json` that applies.
     let mut first_parse = parse_with_added_settings(&line)?;
     let app_argument = argument::split(&first_parse.command.names(), &first_parse.config)?;
     first_parse.config.set_app(&app_argument);
@@ -241,7 +250,8 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
         None => Settings::read_folder(app_argument.path.as_deref().unwrap_or(Path::new(".")))?,
     };
 
-    // CDK reads the `cdk.json` of the current folder, also if `--app` names the assembly of another app.
+    // With `--app ../shop/cdk.out`, `settings_files` are those of `../shop`. But CDK reads the `cdk.json` of the
+    // current folder even then. So the keys of the current folder are added first, and win.
     let current_folder = Path::new(".");
     let is_app_chosen_by_flag = app_argument.path.is_none() && first_parse.config.app_options.app.is_some();
     if is_app_chosen_by_flag && is_app(current_folder) {
@@ -249,7 +259,8 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     }
     added_settings.extend(origin::from_keys(command, &settings_files)?);
     added_settings.extend(origin::from_amazon_variables(variable));
-    // The line has the variables already and skips them now. They stay in the list for `set_missing_region`.
+    // `added_settings` still begins with the variables, because `set_missing_region` needs them. Adding a variable a
+    // second time changes nothing.
     add_settings_as_flags(&mut line, &added_settings)?;
     if !list_contains("list synth local", command) {
         cdk_flags::check_connection(&settings_files)?;
@@ -262,8 +273,10 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     Ok(arguments)
 }
 
-/// Takes the region from a variable or a key for a command that does not define `--region`, so that the setting could
-/// not be added as a flag. Such a command still has to find cdkd in the region in which a deploy finds it.
+/// Takes the region from a variable or a key, for a command that has no flag `--region`.
+///
+/// For example, `cdk.json` has a `region`, and the environment has none. `deploy` then finds cdkd in that region, and
+/// `doctor` has to look for cdkd there too.
 fn set_missing_region(config: &mut Config, settings: Vec<Setting>) {
     if config.region.is_none()
         && let Some(setting) = settings.into_iter().find(|setting| setting.flag == "--region")
@@ -281,8 +294,8 @@ fn add_notes(config: &mut Config, command: &str, settings_files: &Settings, app:
     }
 
     // An `App` without `source` is an existing assembly, which is not synthesized again.
-    let is_synthesized = app.is_some_and(|app| app.source.is_none());
-    if is_synthesized && !config.app_options.context.is_empty() {
+    let is_existing_assembly = app.is_some_and(|app| app.source.is_none());
+    if is_existing_assembly && !config.app_options.context.is_empty() {
         config.notes.push(
             "`--context` has no effect on an app that is already synthesized; to apply it, synthesize the app again with it"
                 .to_owned(),
@@ -300,7 +313,8 @@ fn add_settings_as_flags(line: &mut CommandLine<'_>, settings: &[Setting]) -> Re
     Ok(())
 }
 
-/// Parses a command line to which settings were added. The line was valid without them, so the hint of an error names their origins.
+/// Parses a command line to which settings were added. An error may then be about a flag that the user has not typed,
+/// as after `CDK_REQUIRE_APPROVAL=maybe`. So the hint says which variable or key each added flag comes from.
 fn parse_with_added_settings(line: &CommandLine<'_>) -> Result<Arguments> {
     parse_with_clap(line).map_err(|error| {
         let clap_message = error.to_string();
@@ -321,15 +335,16 @@ fn parse_with_clap(line: &CommandLine<'_>) -> std::result::Result<Arguments, cla
     let Arguments { command, mut config } = Arguments::from_arg_matches(&matches)?;
 
     let command_matches: &ArgMatches = matches.subcommand().map_or(&matches, |(_, matches)| matches);
+    // Only some commands define these two arguments. For any other command, `try_get_one` fails, which gives `None`.
     config.region = command_matches.try_get_one("region").ok().flatten().cloned();
     config.role_path = command_matches.try_get_one("role_path").ok().flatten().cloned();
     if list_contains(COMMANDS_WITH_APP, line.command()) {
         config.app_options = AppOptions::from_arg_matches(command_matches)?;
     }
 
-    // `--profile ''` means no profile. It has served to override a variable or a key.
+    // `--profile ''` overrides the profile of a variable or a key, and means that no profile is used.
     config.profile.take_if(|name| name.is_empty());
-    // `install` has a flag of the same name, for the role of CloudFormation.
+    // In `install`, `--role-arn` is the service role of CloudFormation, which `cdkdctl` must not assume.
     if matches!(command, Command::Install(_)) {
         config.role_arn = None;
     }

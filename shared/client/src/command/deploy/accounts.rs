@@ -1,10 +1,13 @@
 //! Plans and deploys an app whose stacks are in several AWS accounts.
 //!
-//! Each account has its own installation of cdkd, which deploys only to that account. So `cdkdctl` assumes a role in each account, starts
-//! one run (a Step Functions execution) there in the order of the dependencies, and merges the results. `request` calls this.
+//! Each account has its own installation of cdkd, which deploys only to that account. So `cdkdctl` assumes a role in
+//! each account, starts one run (a Step Functions execution) there in the order of the dependencies, and merges the
+//! results. `request.rs` calls this.
 //!
-//! A run that has ended is an `Ended`. Its `result` is the JSON of `result.json`, and its `view` is that JSON parsed. For a dry run,
-//! `shown` has the plans of the stacks.
+//! A run that has ended is an `Ended`. Its `result` is the JSON of `result.json`, and its `view` is that JSON parsed.
+//! For a dry run, the field `shown` of that JSON has the plans of the stacks.
+//!
+//! An `AccountRun` has the stacks of one account. Its `needs` are the accounts that have to be deployed first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +31,9 @@ use crate::screen::terminal::Terminal;
 /// The runs that have ended, by their accounts.
 pub type Results = BTreeMap<Account, Ended>;
 
+/// The plan id for the merged result of a deploy. Only a dry run saves a plan.
+const NO_PLAN_ID: Option<&str> = None;
+
 /// A client for each account.
 pub struct Installations(BTreeMap<Account, Client>);
 
@@ -41,8 +47,8 @@ pub struct Connections {
 
 impl Installations {
     /// Connects to all accounts. `home` is the caller's own client. In the other accounts, the role `cdkd-deployer`
-    /// is assumed. `only_plans` says that the command deploys nothing, so `cdkd-planner` is tried if that role is
-    /// denied.
+    /// is assumed. `only_plans` says that the command deploys nothing. If `cdkd-deployer` is denied, such a command
+    /// tries the role `cdkd-planner`.
     pub async fn connect(
         home: &Client,
         accounts: impl IntoIterator<Item = &Account>,
@@ -85,7 +91,8 @@ impl Installations {
         self.0.get(account).ok_or_else(not_signed_in)
     }
 
-    /// Plans each account after the accounts that it depends on, so that its plan knows which of their outputs will change.
+    /// Makes a dry run in each account, and merges the results. An account is planned after the accounts that it
+    /// depends on.
     pub async fn plan(
         &self,
         runs: &[AccountRun],
@@ -95,8 +102,8 @@ impl Installations {
     ) -> Result<Ended> {
         let plan_account = |run: &AccountRun, earlier_results: &Results| {
             let mut input = DeployRequest { start: input_for_account(run, &input.start), ..input.clone() };
-            // The records of the other accounts still have the old values of the outputs that will change, so the plan treats these
-            // outputs as unknown.
+            // For example, a stack reads the ARN of a queue in another account, whose plan replaces the queue. The
+            // record in that account still has the old ARN. So this dry run is told to treat the output as unknown.
             for (account, planned) in
                 earlier_results.iter().filter(|(account, _)| run.needs.contains(account))
             {
@@ -111,14 +118,11 @@ impl Installations {
                 follow(client, &client.start_whole_plan(input).await?, &terminal).await
             }
         };
-        // A dry run that has produced plans is usable even if it has failed, as it does with `--fail` when there are
-        // changes.
+        // With `--fail`, a dry run fails if it finds changes. It still has plans, so the later accounts can be planned.
         let is_usable = |ended: &Ended| ended.error.is_none() || !ended.stack_plans().is_empty();
         let mut results =
             run_in_dependency_order(runs, |run| (&run.account, &run.needs), plan_account, is_usable).await?;
 
-        // Each account has saved its own plan. Their ids are joined into one plan id for the whole deploy, unless the
-        // plan of an account is missing.
         let mut saved_plans = Vec::new();
         for run in runs {
             let Some(planned) = results.get_mut(&run.account) else { continue };
@@ -132,6 +136,8 @@ impl Installations {
             planned.view = view(&planned.result);
         }
 
+        // Each account has saved its own plan. The ids are joined into one id for `deploy --plan`. If the plan of an
+        // account is missing, there is no joined id, because it would deploy only a part of the app.
         let covers_all_accounts =
             runs.iter().all(|run| results.get(&run.account).is_some_and(is_saved_or_empty));
         let joined_plan_id = if covers_all_accounts && !saved_plans.is_empty() {
@@ -142,8 +148,8 @@ impl Installations {
         Ok(merge(runs.iter().map(|run| &run.account), results, joined_plan_id.as_deref()))
     }
 
-    /// Deploys without saved plans, each account as soon as its dependencies have succeeded. Each run makes its own plan, and checks it
-    /// against the guards in `input`, such as the approval level.
+    /// Deploys without saved plans, each account as soon as its dependencies have succeeded. Each run makes its own
+    /// plan, and checks it against the guards in `input`, such as the approval level.
     pub async fn deploy_guarded(
         &self,
         runs: &[AccountRun],
@@ -163,14 +169,10 @@ impl Installations {
             }
         };
 
-        let results = run_in_dependency_order(
-            runs,
-            |run| (&run.account, &run.needs),
-            deploy_account,
-            |ended| ended.error.is_none(),
-        )
-        .await?;
-        Ok(merge(runs.iter().map(|run| &run.account), results, None))
+        let results =
+            run_in_dependency_order(runs, |run| (&run.account, &run.needs), deploy_account, has_succeeded)
+                .await?;
+        Ok(merge(runs.iter().map(|run| &run.account), results, NO_PLAN_ID))
     }
 
     /// Deploys the saved plan of each account as soon as the accounts that it depends on have succeeded.
@@ -195,10 +197,10 @@ impl Installations {
             plans,
             |plan| (&plan.account, &plan.needs),
             deploy_account,
-            |ended| ended.error.is_none(),
+            has_succeeded,
         )
         .await?;
-        Ok(merge(plans.iter().map(|plan| &plan.account), results, None))
+        Ok(merge(plans.iter().map(|plan| &plan.account), results, NO_PLAN_ID))
     }
 }
 
@@ -232,6 +234,10 @@ fn denial_error(home: &Client, denied_accounts: &[String]) -> Error {
          cdkd roles. To skip that account, name only stacks of this account, with `--exclusively`",
         NextCommand::install_with_trust(&home.account)
     ))
+}
+
+fn has_succeeded(ended: &Ended) -> bool {
+    ended.error.is_none()
 }
 
 /// Whether the dry run of an account has saved its plan, or has succeeded without finding a stack to plan.
@@ -287,7 +293,8 @@ fn has_stack(run: &AccountRun, name: &str) -> bool {
     name == ALL_STACKS || run.stacks.iter().any(|stack| stack.is_called(name))
 }
 
-/// Refuses the arguments that cannot be assigned to one account.
+/// Refuses the arguments that cannot be assigned to one account: `--recreate`, a bare logical id in
+/// `--allow-data-loss`, and parameters or resources to adopt for a stack that no account deploys.
 pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     if !input.recreate.is_empty() {
         return Err(Error::with_code(
@@ -326,9 +333,9 @@ fn input_for_account(run: &AccountRun, whole_input: &StartDeploy) -> StartDeploy
         |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_in_key(key)));
     let mut input = whole_input.clone();
     input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
-    // `cdkdctl` has selected the stacks already, so the run usually has to add none. `adds_exporters` is true if the
-    // run may safely add the producer of an export that is not deployed yet. That is unsafe outside of the caller's
-    // account if a stack names no account, because the run would take such a stack for one of its own.
+    // `cdkdctl` has selected the stacks already, so the run usually must add none. The exception is `adds_exporters`.
+    // For example, `Api` imports an export of the unselected stack `Data`. Only the run can see whether that export is
+    // deployed, and it adds `Data` if not.
     input.options.exclusively = !run.adds_exporters;
     keep_own_stacks(&mut input.parameters);
     if let Some(Adoption::Resources(resources)) = &mut input.adopt {
@@ -337,8 +344,10 @@ fn input_for_account(run: &AccountRun, whole_input: &StartDeploy) -> StartDeploy
     input
 }
 
-/// Adds to a plan's result why stacks that the user did not name are included. The run cannot know, because it was given all stacks by
-/// name.
+/// Says in the result of a dry run which stacks are included only as dependencies.
+///
+/// For example, the user has named `Api`, which depends on `Data`. `input_for_account` names both stacks, so the run
+/// cannot tell that the user has not asked for `Data`.
 fn explain_included_stacks(run: &AccountRun, result: &mut Value) {
     for stack in &run.stacks {
         if let Some(notices) = result["notices"].as_array_mut()

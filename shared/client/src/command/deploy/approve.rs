@@ -1,12 +1,17 @@
 //! Gets a deploy approved, and starts it. `deploy`, `rollback` and `import` call [`deploy()`]. There are two ways:
 //!
-//! If no question is expected, the run starts at once with *guards* in its input, such as the approval level. It plans under its own locks,
-//! and fails before any change if the plan needs an approval. So a run that waits in line (`--wait-in-line`) has to queue only once.
+//! If no question is expected, the run starts at once with *guards* in its input, such as the approval level. It plans
+//! under its own locks, and fails before any change if the plan needs an approval. So a run that waits in line
+//! (`--wait-in-line`) has to queue only once.
 //!
 //! Otherwise, or after such a failure, the command makes a saved plan, shows it, asks, and deploys exactly that plan.
 //!
-//! If a person can be asked (`Approver::may_ask`), a plan with any *concern*, which is a reason to ask, leads to a
-//! question. If nobody can, a plan that needs an approval at the level `Approver::level_without_question` is refused.
+//! A *concern* is a reason to ask, for example that the plan broadens IAM permissions. If a person can be asked
+//! (`Approver::may_ask`), any concern leads to a question. If nobody can be asked, as in CI, the plan is refused if it
+//! needs an approval at the level that the user has set.
+//!
+//! A saved plan is *outdated* if what it was made from has changed before it is deployed. The deploy then fails with
+//! `PlanOutdated`, and `plan_and_deploy` plans again.
 //!
 //! A plan is the result of a dry run, so it is an `Ended` like that of any other run. `stack_plans` returns the plan of
 //! each stack.
@@ -31,7 +36,8 @@ pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
 
 /// How many plans may become outdated without deploying a stack, before the command gives up.
 const MAX_FRUITLESS_PLANS: usize = 3;
-/// The limit for all plans of one command. In a chain of stacks, each deployed stack may outdate the plan of the next.
+/// The limit for all plans of one command. It is high because a chain of stacks may need a plan for each stack: the new
+/// outputs of a deployed stack may outdate the plan of the next stack.
 const MAX_PLANS: usize = 50;
 
 /// A reason to ask: the deploy has reached the front of the queue once, and has to queue again.
@@ -58,16 +64,17 @@ pub struct Approver {
     /// Whether `--yes` has approved all changes in advance.
     pub has_yes_flag: bool,
     /// Whether an earlier deploy of this `watch` has shown that the installed version of cdkd obeys the same guards.
+    /// `has_to_plan_first` then need not ask AWS again.
     pub is_installation_proven: bool,
 }
 
 /// What happened in this command before its latest plan, as far as that affects the question.
 #[derive(Clone, Copy)]
 struct EarlierEvents<'p> {
-    /// Whether an earlier run of this command has already waited in line, so that the next one starts at the end of
-    /// it.
+    /// Whether an earlier run of this command has already waited in line. The next run has to queue again, behind the
+    /// deploys that have arrived in the meantime.
     has_lost_place: bool,
-    /// Whether a person has agreed to a plan that does not cover the latest one.
+    /// Whether a person has confirmed an earlier plan, which has then become outdated.
     has_confirmed_other_plan: bool,
     moves: Moves<'p>,
 }
@@ -93,7 +100,8 @@ impl EarlierEvents<'_> {
 #[derive(Clone, Copy)]
 enum Moves<'p> {
     NotOffered,
-    /// The plan includes the moves, so one answer approves them and the other changes. The user may choose the plan `without` instead.
+    /// The plan includes the moves, so one answer approves them and the other changes. The user may choose the plan
+    /// `without` instead.
     Offered {
         without: &'p Ended,
     },
@@ -108,11 +116,12 @@ enum Consent {
     NotNeeded,
     /// A person has seen the plan and has answered yes.
     Confirmed,
-    /// The person has confirmed the plan without the moves instead.
+    /// The person was shown a plan with moves, and has chosen to recreate the resources instead.
     WithoutMoves,
 }
 
-/// Deploys a request. It starts the run at once if the run can enforce the approval rules itself, and otherwise shows a plan first.
+/// Deploys a request. It starts the run at once if the run can enforce the approval rules itself, and otherwise shows a
+/// plan first.
 pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
     // With `--plan`, the user has chosen a saved plan, so there is nothing to ask.
     if request.input.plan_id.is_some() {
@@ -129,14 +138,15 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     let guarded_input = approver.guarded_input(request, terminal);
     let ended = Box::pin(request.deploy_guarded(guarded_input, first_run_terminal)).await?;
 
+    // The run had guards if it could stop for a question, or had to refuse something by itself.
     let is_guarded = approver.may_ask(terminal) || has_guards(request, approver);
     match &ended.error {
         // A guard has stopped the run before any change. The plan is shown, and then confirmed or refused.
         Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
             Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
         }
-        // The outputs of stacks that were just deployed may require a new plan. A run that waits in line is not retried, because it would
-        // lose its place.
+        // For example, the run has deployed `Data`, whose new outputs make `Api` do more than the checked plan allows.
+        // A run that waits in line is not retried, because it would lose its place.
         Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
             terminal.announce(show::summary(&ended.view, terminal).trim_end());
             terminal.note(&error.message);
@@ -146,13 +156,14 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     }
 }
 
-/// Whether the run has to enforce something even if nobody is asked, such as an approval level or the refusal of data loss.
+/// Whether the run has to enforce something even if nobody is asked, such as an approval level or the refusal of data
+/// loss.
 fn has_guards(request: &Request, approver: Approver) -> bool {
     approver.level_without_question() != Approval::Never || needs_recent_installation(&request.input)
 }
 
-/// Whether the command has to show a plan before it starts a deploy, instead of leaving the checks to the run. `stops_to_ask` and
-/// `obeys_guards` say whether the installed version of cdkd is recent enough to make these checks.
+/// Whether the command has to make a plan and check it before it starts a deploy, instead of leaving the checks to the
+/// run.
 async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
     // No account may change if the plan of another one is refused.
     if request.has_other_accounts() {
@@ -163,6 +174,7 @@ async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Ter
         // A run that stops for a question after it has waited in line would lose its place. With `any-change`, every
         // change leads to a question. In both cases it is better to ask first.
         let expects_question = request.waits_in_line() || approver.approval == Some(Approval::AnyChange);
+        // An installation that is too old to stop for a question would deploy without asking.
         return expects_question || !request.client.stops_to_ask().await;
     }
 
@@ -178,8 +190,8 @@ pub fn is_explained_by_plan(error: &Error) -> bool {
     error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
 }
 
-/// Plans, gets the plan approved, and deploys it, and repeats that while plans become outdated. `failed_run` is the run that this
-/// command has tried first, if any.
+/// Plans, gets the plan approved, and deploys it, and repeats that while plans become outdated. `failed_run` is the run
+/// that this command has tried first, if any.
 async fn plan_and_deploy(
     request: &mut Request,
     approver: Approver,
@@ -189,9 +201,10 @@ async fn plan_and_deploy(
     let mut attempts = Attempts::default();
     let mut stacks_changed_so_far = failed_run.map(changed_stacks).unwrap_or_default();
 
-    // If a guard has refused that run and `may_ask` is false, the refusal is kept. It is returned below if the new plan
-    // needs no consent, so that a refused deploy never goes on unconfirmed. Any other error of that run is dropped.
-    let mut refusal = match failed_run.and_then(|ended| ended.error.as_ref()) {
+    // For example, a CI job's run has failed with `ApprovalRequired`. The plan below normally fails for the same
+    // reason, and shows why. If that plan passes instead, the run's refusal is returned, so that a refused deploy never
+    // goes on without a person's consent.
+    let mut refusal_of_failed_run = match failed_run.and_then(|ended| ended.error.as_ref()) {
         Some(error) if !approver.may_ask(terminal) && is_explained_by_plan(error) => Some(error.clone()),
         _ => None,
     };
@@ -206,8 +219,9 @@ async fn plan_and_deploy(
         let outcome = Box::pin(approver.plan_and_approve(request, earlier, terminal)).await;
         let (planned, consent) =
             outcome.map_err(|error| with_changed_stacks(&stacks_changed_so_far, &error))?;
+        // A person who has confirmed this plan is asked again if a later plan still has changes.
         has_confirmed |= consent == Consent::Confirmed && approver.may_ask(terminal);
-        if let Some(refusal) = refusal.take()
+        if let Some(refusal) = refusal_of_failed_run.take()
             && consent == Consent::NotNeeded
         {
             return Err(refusal);
@@ -215,7 +229,8 @@ async fn plan_and_deploy(
 
         // An old installation saves no plans. Without a plan id, the run has to plan again by itself.
         let Some(plan_id) = planned.plan_id() else { return request.deploy(terminal).await };
-        // A saved plan would be outdated after a wait in line. If nobody had to confirm it, the run plans again when its turn comes.
+        // The deploys that are ahead in the line may outdate a saved plan. So if nobody had to confirm the plan, it is
+        // not used. The run gets the guards instead, and plans again when its turn comes.
         let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
         let mut ended = if replans_after_waiting {
             Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?
@@ -248,7 +263,8 @@ async fn plan_and_deploy(
 }
 
 impl Approver {
-    /// Returns the approval level that applies even without a terminal. With `--yes`, or if the user has set none, it is `Never`.
+    /// Returns the level at which a plan is refused if nobody can be asked. It is `Never` with `--yes`, and if the user
+    /// has set no level.
     pub fn level_without_question(self) -> Approval {
         if self.has_yes_flag { Approval::default() } else { self.approval.unwrap_or_default() }
     }
@@ -259,7 +275,7 @@ impl Approver {
     }
 
     /// Whether the user has given neither an approval level nor `--yes`. If nobody can be asked, the deploy is then
-    /// refused only if it would take a stack from the app that owns it.
+    /// refused only if it would take a stack from the app that owns it, as when two apps both have a stack `Api`.
     const fn has_no_approval_setting(self) -> bool {
         self.approval.is_none() && !self.has_yes_flag
     }
@@ -271,10 +287,12 @@ impl Approver {
         input.start.options.require_approval = self.level_without_question();
 
         if self.may_ask(terminal) {
-            // The run then also fails for everything else about which a person is asked, such as an offer to move resources.
+            // The run then also fails for everything else about which a person is asked, such as an offer to move
+            // resources.
             input.stop_to_ask = true;
             input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
-            // A run that waits in line may go to an older installation that ignores `stopToAsk`, so data loss is refused explicitly.
+            // For a run that waits in line, `has_to_plan_first` has not checked that the installation knows
+            // `stopToAsk`. An older installation would ignore that field, so data loss is refused explicitly.
             if request.waits_in_line() {
                 input.start.options.on_data_loss = OnDataLoss::Refuse;
             }
@@ -286,15 +304,16 @@ impl Approver {
     /// The plan is shown only before a question or a refusal.
     fn approve(self, planned: &Ended, earlier: EarlierEvents<'_>, terminal: &Terminal) -> Result<Consent> {
         let show_plan = || terminal.announce_plan(&planned.plan_to_approve(terminal));
-        let (predictions, refusals): (Vec<_>, Vec<_>) =
+        let (predictions, certain_refusals): (Vec<_>, Vec<_>) =
             planned.refusals().into_iter().partition(is_prediction);
         // No approval helps if the deploy would certainly be refused.
-        if let Some(refusal) = refusals.into_iter().next() {
+        if let Some(refusal) = certain_refusals.into_iter().next() {
             show_plan();
             return Err(refusal.into());
         }
 
-        // The installation's rule `SavedPlanStacks` may demand that a person confirms this very plan. `--yes` does not satisfy it.
+        // The installation's rule `SavedPlanStacks` may demand that a person confirms this very plan. `--yes` does not
+        // satisfy it.
         let saved_plan_reason = saved_plans::reason(planned);
         if let Some(saved_plan_reason) = &saved_plan_reason
             && !saved_plans::can_be_confirmed(self.has_yes_flag, terminal)
@@ -304,7 +323,8 @@ impl Approver {
         }
 
         // With that rule, a person is asked even after `--require-approval never`, for which `may_ask` is false.
-        if saved_plan_reason.is_none() && !self.may_ask(terminal) {
+        let is_person_available = saved_plan_reason.is_some() || self.may_ask(terminal);
+        if !is_person_available {
             let Some(reason) = self.reason_to_refuse_unasked(planned) else { return Ok(Consent::NotNeeded) };
             show_plan();
             return Err(approval_required(&reason, planned.plan_id()));
@@ -339,15 +359,19 @@ impl Approver {
         }
     }
 
-    /// Makes a plan, and gets it approved. If the plan offers moves, the user is first shown a second plan that
-    /// includes them. `request.input` keeps the moves only if that second plan is the one that is returned.
+    /// Makes a plan, gets it approved, and returns it.
+    ///
+    /// If the user has renamed a construct, the plan recreates its resources and offers to move them instead. A second
+    /// plan is then made with the moves, and the user chooses between the two plans. `request.input` keeps the moves
+    /// only if the user chooses the second plan.
     async fn plan_and_approve(
         self,
         request: &mut Request,
         mut earlier: EarlierEvents<'_>,
         terminal: &Terminal,
     ) -> Result<(Ended, Consent)> {
-        // This terminal hides the id of the dry run unless it fails, so that the command shows only the id of the deploy.
+        // This terminal hides the id of the dry run unless it fails, so that the command shows only the id of the
+        // deploy.
         let planning_terminal = &terminal.for_tentative_run();
         let planned = request.plan(planning_terminal).await?.succeeded()?;
         check_installation_is_recent_enough(&planned, &request.input)?;
@@ -377,7 +401,8 @@ impl Approver {
     }
 }
 
-/// Whether a refusal only predicts that AWS will reject a change. The user may deploy anyway, because the prediction can be wrong.
+/// Whether a refusal only predicts that AWS will reject a change. The user may deploy anyway, because the prediction
+/// can be wrong.
 fn is_prediction(refusal: &Cause) -> bool {
     [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name).contains(&refusal.code.as_str())
 }
@@ -404,14 +429,15 @@ fn not_approved() -> Error {
     Error::with_code(Code::NotConfirmed, "the deploy was not approved")
 }
 
-/// Asks once whether to deploy with the moves, without them, or not at all. `plan_with_moves` has just been shown, and `concerns`
-/// are the reasons why it needs an approval.
+/// Asks once whether to deploy with the moves, without them, or not at all. `plan_with_moves` has just been shown, and
+/// `concerns` are the reasons why it needs an approval.
 fn ask_about_moves(
     plan_with_moves: &Ended,
     plan_without_moves: &Ended,
     concerns: &[String],
     terminal: &Terminal,
 ) -> Result<Consent> {
+    // Recreating is no choice if that plan would be refused, for example because it loses the data of a table.
     let can_recreate = plan_without_moves.refusals().iter().all(is_prediction);
     if can_recreate {
         terminal.announce_plan(&format!(
@@ -520,7 +546,8 @@ fn remove_notices_seen_in_plan(ended: &mut Ended, planned: &Ended) {
     ended.view.warnings.retain(|warning| !planned.view.warnings.contains(warning));
 }
 
-/// Returns the input that deploys a saved plan, with the execution options of `input`, such as rollback and concurrency.
+/// Returns the input that deploys a saved plan, with the execution options of `input`, such as rollback and
+/// concurrency.
 fn input_for_plan(input: &StartDeploy, id: &str) -> StartDeploy {
     StartDeploy {
         plan_id: Some(id.to_owned()),

@@ -1,8 +1,9 @@
-//! Synthesizes an app so that CDK bundles the assets of only those stacks that the command needs. Bundling is often the slowest part.
+//! Synthesizes an app so that CDK bundles the assets of only those stacks that the command needs. Bundling is often the
+//! slowest part.
 //!
-//! CDK has to be told what to bundle before it runs the app, but only the resulting assembly shows which stacks the arguments select and
-//! what those depend on. So [`Synthesis::begin`] runs the app with a guess, and [`Synthesis::complete`] runs it again if the guess missed a
-//! stack.
+//! CDK has to be told what to bundle before it runs the app, but only the resulting assembly shows which stacks the
+//! arguments select and what those depend on. So [`Synthesis::begin`] runs the app with a guess, and
+//! [`Synthesis::complete`] runs it again if the guess missed a stack.
 //!
 //! For example, the first `deploy Api` guesses `Api`. The assembly then shows that `Api` depends on `Data`, so the app
 //! runs again and bundles both. The next `deploy Api` guesses both from that assembly, and runs the app only once.
@@ -41,7 +42,7 @@ use crate::app::patterns::Wildcards;
 use crate::app::relay::Relayed;
 use crate::screen::terminal::Terminal;
 
-/// After this many further runs for selected stacks, all stacks are bundled instead.
+/// How often `bundle_the_rest` runs the app with a longer list of stacks, before it lets CDK bundle all stacks.
 const MAX_BUNDLING_RUNS: usize = 4;
 
 /// The construct paths of stacks.
@@ -55,7 +56,8 @@ pub struct Synthesis<'a> {
     pub exclusively: bool,
     pub standby: &'a Standby,
     pub terminal: &'a Terminal,
-    /// The read lock on the assembly. It is released while the app is being synthesized.
+    /// The read lock on the assembly, which keeps another `cdk synth` from overwriting it. The lock would also block
+    /// this command's own `cdk synth`. So it is released before each run of the app, and taken again afterwards.
     pub lock: Cell<Option<AssemblyLock>>,
 }
 
@@ -78,6 +80,7 @@ impl Synthesis<'_> {
 
         self.terminal.note(&format!("synthesizing {}", source.display()));
         if app.stacks.is_empty() && !self.all {
+            // The user has named no stack, so a plain `cdk synth` bundles and validates everything.
             self.synthesize(&[])?;
             return Ok(Bundled::All);
         }
@@ -88,17 +91,19 @@ impl Synthesis<'_> {
             self.list(Relayed::Errors)?;
             return Ok(Bundled::Only(Paths::new()));
         }
-        match self.bundle(&guess) {
-            Ok(()) => Ok(Bundled::Only(guess)),
-            // A wrongly guessed stack may have caused the failure. `has_unselected_stack` has left the assembly of
-            // `cdk ls` on disk, from which `complete` then bundles the right stacks.
-            Err(_) if self.has_unselected_stack(&guess) => Ok(Bundled::Only(Paths::new())),
-            Err(error) => Err(error),
+        let Err(bundling_error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
+
+        // A wrong guess may have caused the failure. For example, `Api` no longer depends on `Data`, and an asset of
+        // `Data` does not build. `cdk ls` shows whether the guess was wrong, and writes an assembly for `complete`.
+        if self.list(Relayed::Nothing).is_ok() && self.has_unselected_stack(&guess) {
+            Ok(Bundled::Only(Paths::new()))
+        } else {
+            Err(bundling_error)
         }
     }
 
-    /// Guesses the stacks from the assembly of the last synthesis. Without one, the arguments are taken for construct
-    /// paths, and the guess is empty if any of them is a pattern.
+    /// Guesses the stacks from the assembly of the last synthesis. If there is no assembly, the arguments are
+    /// taken for construct paths. A pattern such as `Dev/*` is no path, and then the guess is empty.
     fn guess_selected_stacks(&self) -> Paths {
         if let Ok(selected) = self.selected_on_disk() {
             return selected;
@@ -108,20 +113,19 @@ impl Synthesis<'_> {
         if has_patterns { Paths::new() } else { names.iter().cloned().collect() }
     }
 
-    /// Whether a guess has a stack that is not selected, or does not exist. This runs `cdk ls`, and returns `false` if that fails.
+    /// Whether a guess has a stack that is not selected, or does not exist, according to the assembly on disk.
     fn has_unselected_stack(&self, guess: &Paths) -> bool {
-        if self.list(Relayed::Nothing).is_err() {
-            return false;
-        }
         self.selected_on_disk().is_ok_and(|selected| !guess.is_subset(&selected))
     }
 
-    /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset manifests.
-    /// Returns `None` if the assembly is a zip, or is unreadable, which the run in AWS then reports.
+    /// Runs the app again until all stacks of the request are bundled, and validates the stacks. `bundled` is the
+    /// result of `begin`.
+    ///
+    /// Returns the paths of the stacks' asset manifests, or `None` if the assembly is a zip or is unreadable. The run
+    /// in AWS reports an unreadable assembly.
     pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
-        // The run in AWS adds a stack that was not selected if a selected one imports its export, and that export is
-        // not deployed yet. Only the run knows which exports are deployed, so every stack that it might add is
-        // bundled.
+        // For example, `Api` imports an export of `Data`, and only `Api` is selected. If the export is not deployed
+        // yet, the run in AWS adds `Data`. Only the run knows which exports are deployed, so `Data` is always bundled.
         let with_all_exporters = &Request { exporters: Exporters::All, ..request.clone() };
 
         if let Bundled::Only(bundled_paths) = bundled {
@@ -144,7 +148,8 @@ impl Synthesis<'_> {
         Ok(())
     }
 
-    /// Returns the paths of the asset manifests of the stacks that a request deploys, if the assembly is a readable folder.
+    /// Returns the paths of the asset manifests of the stacks that a request deploys, if the assembly is a readable
+    /// folder.
     fn asset_manifests(&self, request: &Request) -> Option<BTreeSet<String>> {
         let app = self.runner.app;
         if !app.assembly.is_dir() {
@@ -165,17 +170,17 @@ impl Synthesis<'_> {
         let read_assembly_file = |path: &str| self.runner.app.file(path);
         for _ in 0..MAX_BUNDLING_RUNS {
             let assembly = self.runner.app.all_stacks()?;
-            // `chosen` are the stacks that the request deploys. `skipped` are the unbundled stacks that are chosen themselves, or whose
-            // assets a chosen template depends on, as that of a pipeline does.
-            let chosen = stacks_to_deploy(&assembly, request, &read_assembly_file);
-            let skipped = wrongly_skipped(&assembly, &chosen, &read_assembly_file);
-            let needed = construct_paths(&assembly, chosen.union(&skipped));
+            let to_deploy = stacks_to_deploy(&assembly, request, &read_assembly_file);
+            // A stack may have to be bundled although it is not deployed. For example, the template of a pipeline
+            // contains the hashes of the assets that it publishes for other stacks.
+            let lacking_assets = wrongly_skipped(&assembly, &to_deploy, &read_assembly_file);
+            let needed = construct_paths(&assembly, to_deploy.union(&lacking_assets));
             if needed.is_subset(&bundled) {
-                if skipped.is_empty() {
+                if lacking_assets.is_empty() {
                     return Ok(());
                 }
-                // CDK was told to bundle these stacks, and still skipped some assets. Older versions do so for nested stacks when they
-                // are given only the name of the parent.
+                // CDK was told to bundle all needed stacks, and has still skipped assets. Older versions of CDK skip
+                // the assets of a nested stack if they get only the name of its parent. Another run would not help.
                 break;
             }
             bundled.extend(needed);
@@ -227,7 +232,8 @@ impl Synthesis<'_> {
         }
     }
 
-    /// Returns the stacks that the command selects according to the assembly that is on disk now, which may be outdated.
+    /// Returns the stacks that the command selects, with their dependencies unless `--exclusively` is given. The answer
+    /// comes from the assembly on disk, which may be left from an earlier command.
     fn selected_on_disk(&self) -> Result<Paths> {
         let assembly = self.runner.app.all_stacks()?;
         let named = if self.all {

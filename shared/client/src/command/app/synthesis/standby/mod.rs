@@ -1,11 +1,14 @@
 //! Speeds up `watch` by starting the next synthesis while the user is still editing.
 //!
-//! The app's command is started with a preload script, which loads the CDK libraries and then pauses before the user's entry module. When a
-//! file is saved, only the user's own code is left to run. `docs/contributing/decisions/startup.md#watch-starts-the-app-before-the-save`
-//! has the reasons.
+//! The app's command is started with a preload script, which loads the CDK libraries and then pauses before the user's
+//! entry module. When a file is saved, only the user's own code is left to run.
+//! `docs/contributing/decisions/startup.md#watch-starts-the-app-before-the-save` has the reasons.
 //!
 //! `watch` calls `Standby::prepare` between two deploys. Every `cdk synth` of a `Synthesis` first asks
 //! `Standby::synthesize`, and runs the app in the usual way if that returns `None`.
+//!
+//! The CDK CLI starts the paused app, unless there is a *recording*: a cached copy of the environment variables that
+//! the CLI gives to the app (`recording.rs`). With a recording, a shell starts the app without the CLI.
 
 mod process;
 
@@ -32,18 +35,22 @@ pub struct Standby {
 
 #[derive(Default)]
 struct State {
-    /// The arguments of the last synthesis, which the next one will most likely have too. Nothing can be prepared
-    /// while it is `None`.
+    /// The last `cdk synth` with its arguments. The next synthesis is prepared with the same arguments, so nothing can
+    /// be prepared before the first synthesis.
     last_command: Option<CliCommand>,
-    /// The files of CDK that the last successful resumed synthesis has used. The next process loads them in advance.
+    /// The files of CDK that the app has used when a paused synthesis last succeeded. The next paused app loads these
+    /// files while it waits.
     last_modules: Vec<PathBuf>,
     prepared: Option<Prepared>,
 }
 
 struct Prepared {
     synthesis: PausedSynthesis,
+    /// The `tsc` of a command such as `npx tsc && npx tsx bin/app.ts`. It must see the saved file, so it is not part of
+    /// the paused process, and runs only in `finish`.
     type_check: Option<TypeCheck>,
-    /// The digest of the configuration files and variables when the process was started. If it changes, the process is discarded.
+    /// The digest of the files and variables that the process has read at its start. If the user has edited `cdk.json`
+    /// since then, for example, the digest differs, and the process is discarded.
     inputs: Digest,
     /// The cached environment with which the app was started directly, or `None` if the CDK CLI started it.
     recording: Option<Recording>,
@@ -53,14 +60,16 @@ impl Standby {
     /// Starts the next synthesis, if the app has a command for which that is safe.
     pub fn prepare(&self, runner: &Runner<'_>) {
         let mut state = self.state.borrow_mut();
-        // The old process is killed before the new one starts.
+        // Dropping the old `Prepared` kills its process. The second assignment alone would start the new process first.
         state.prepared = None;
         state.prepared = state.start(runner);
     }
 
-    /// Resumes the paused synthesis, and waits for it. Returns `None` if the caller has to synthesize afresh: nothing
-    /// was prepared, it was prepared with other arguments or inputs, or its result cannot be used. In every case,
-    /// `command` is remembered for the next `prepare`.
+    /// Resumes the paused synthesis, and waits for it. Also remembers `command` for the next `prepare`.
+    ///
+    /// Returns `None` if the caller has to synthesize afresh. That is the case if nothing was prepared, or if the
+    /// arguments or the inputs have changed. It is also the case if the app has run without the CLI, and needs the CLI
+    /// after all, for example to look up a VPC.
     pub fn synthesize(&self, runner: &Runner<'_>, command: &CliCommand) -> Option<Result<()>> {
         let mut state = self.state.borrow_mut();
         let is_same_command = state.last_command.as_ref() == Some(command);
@@ -74,8 +83,9 @@ impl Standby {
         let outcome = match prepared.recording.take() {
             Some(recording) => {
                 let outcome = runner.run_in_place_of_cli(&recording, command, || prepared.finish())?;
-                // `prepare` has checked the recording against the previous sign-in. The current one is awaited only
-                // now, so that it overlaps with the app.
+                // The recording fixes `CDK_DEFAULT_ACCOUNT`, and `prepare` has compared it with the previous sign-in.
+                // The user may have signed in to another account since then. The check waits for the current sign-in,
+                // so it comes after the app, and the two run at the same time.
                 if !runner.has_account_and_region_of(&recording) {
                     return None;
                 }
@@ -91,11 +101,13 @@ impl Standby {
 }
 
 impl State {
-    /// Starts a paused synthesis with the arguments of the last one. Returns `None` unless this is a simple Node.js app on Unix.
+    /// Starts a paused synthesis with the arguments of the last one. Returns `None` unless this is a simple Node.js app
+    /// on Unix.
     fn start(&self, runner: &Runner<'_>) -> Option<Prepared> {
         let Runner { app, config, .. } = *runner;
         let cli_command = self.last_command.as_ref()?;
-        // With `--verbose`, CDK prints more than a pipe holds, and would block before it starts the app.
+        // Nobody reads the output during the pause. With `--verbose`, CDK prints more than a pipe holds, and would
+        // block before it starts the app.
         let would_block = config.verbose;
         if cfg!(not(unix)) || would_block || inputs::runs_user_code_early(app, config) {
             return None;
@@ -121,6 +133,7 @@ impl State {
             modules: &self.last_modules,
             has_cli: recording.is_none(),
         };
+        // `command_line` is the app's command with the preload script.
         let synthesis = PausedSynthesis::start(&app_command, &preload, |command_line| {
             let mut process = match &recording {
                 Some(recording) => runner.shell(command_line, recording)?,
@@ -136,6 +149,7 @@ impl State {
 impl Prepared {
     /// Runs the type check and the rest of the app. Returns `None` if a fresh synthesis is needed instead.
     fn finish(&mut self) -> Option<Result<()>> {
+        // A `tsc` that writes files has to end first, because the app may load these files.
         if let Some(type_check) = &self.type_check
             && type_check.runs_first
             && let Err(error) = type_check.run()
@@ -149,7 +163,8 @@ impl Prepared {
             && !type_check.runs_first
             && let Err(error) = type_check.run()
         {
-            // The app's output would bury the type error. The app still has to exit before another synthesis writes to its folder.
+            // The app's output would bury the type error. The app still has to exit before another synthesis writes to
+            // its folder.
             self.synthesis.silence();
             self.synthesis.wait();
             return Some(Err(error));
