@@ -32,7 +32,8 @@ pub enum Lookup {
 }
 
 impl Lookup {
-    /// Whether this asks for an SSM parameter that a stack could write. No stack writes the parameters of AWS and of `cdk bootstrap`.
+    /// Whether this asks for an SSM parameter that a stack of the app could write. The public parameters of AWS, such
+    /// as the id of the latest image, and the parameters of `cdk bootstrap` do not count.
     fn is_for_writable_parameter(&self) -> bool {
         let (Self::Token(text) | Self::Parameter(text)) = self else { return false };
         let name = text.trim_start_matches("{{resolve:ssm:");
@@ -57,8 +58,9 @@ pub struct Lookups {
     answers: RefCell<BTreeMap<Lookup, LookupResult>>,
     /// The open lookups, which an evaluation has asked for and which have no result yet.
     unanswered: RefCell<BTreeSet<Lookup>>,
-    /// The lookups of SSM parameters that do not exist yet. Unlike the `unanswered` ones, they are not asked for again.
-    /// Only `allowing_missing_parameters` sets this field. With `None`, every SSM parameter has to exist.
+    /// The lookups for which AWS has answered that the SSM parameter does not exist. They are not asked for again. The
+    /// field is `None`, and every SSM parameter has to exist, unless the lookups come from
+    /// `allowing_missing_parameters`.
     missing_parameters: Option<RefCell<BTreeSet<Lookup>>>,
 }
 
@@ -84,7 +86,8 @@ impl Lookups {
         self.answers.borrow().contains_key(lookup) || self.is_missing(lookup)
     }
 
-    /// Whether a lookup will have a result only after earlier stacks are deployed.
+    /// Whether the lookup is for an SSM parameter that does not exist yet. An earlier stack of the run may still create
+    /// it.
     pub fn is_missing(&self, lookup: &Lookup) -> bool {
         let Some(missing_parameters) = &self.missing_parameters else { return false };
         missing_parameters.borrow().contains(lookup)
@@ -112,7 +115,8 @@ impl Lookups {
         !missing_parameters.borrow().is_empty()
     }
 
-    /// Whether there is a result that a deploy may change. That is any result but a list of availability zones.
+    /// Whether there is a result that the deploy of an earlier stack may change, such as the value of an SSM parameter.
+    /// Only the availability zones count as fixed.
     pub fn has_changeable_results(&self) -> bool {
         self.answers.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
@@ -147,7 +151,8 @@ pub struct LookupResults {
 }
 
 impl LookupResults {
-    /// Whether an SSM parameter has another value than it had `earlier`. One that only one side has does not count.
+    /// Whether an SSM parameter has another value than it had `earlier`. For example, the id of an image has changed
+    /// since a plan was approved. A parameter that only one of the two plans has looked up does not count.
     pub fn have_changed_since(&self, earlier: &Self) -> bool {
         has_changed_value(&self.tokens, &earlier.tokens)
             || has_changed_value(&self.parameters, &earlier.parameters)

@@ -1,13 +1,15 @@
 //! Puts letters outside ASCII back into a template that CloudFormation has returned.
 //!
 //! CloudFormation *garbles* such letters: it returns them as question marks
-//! (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
-//! So they have to come from the app. A change set then shows whether they are those that were deployed.
+//! (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>). So the original texts have to
+//! come from the app. A change set then shows whether the app's texts are the ones that were deployed.
 //!
-//! 1. [`outside_ascii`] collects such texts from the app's template, for example `Grüße`. It lists each text twice:
-//!    alone, and with the JSON pointer of its place in the template.
-//! 2. [`without_needless_pointers`] drops the entry with the pointer, unless another text is garbled in the same way, as `Größe` is.
-//! 3. [`restore`] replaces the garbled text `Gr??e` in the returned template by `Grüße`.
+//! An *entry* is an original text, either alone or after the JSON pointer of its place in the template. The pointer
+//! tells texts apart that are garbled in the same way, as `Grüße` and `Größe` are.
+//!
+//! - [`outside_ascii`] collects both entries for each such text in the app's template.
+//! - [`without_needless_pointers`] drops the entry with the pointer, unless the text needs it.
+//! - [`restore`] replaces the garbled text `Gr??e` in the returned template by `Grüße`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +17,19 @@ use serde_json::Value;
 
 use crate::json;
 
-/// What stands between the JSON pointer of a text and the text. The pointer tells texts apart that have the same question marks.
+/// What stands between the JSON pointer and the text in an entry.
 const POINTER_SEPARATOR: char = '\u{1f}';
 
-/// Returns the keys and the values of a template that have letters outside ASCII, each alone and with its pointer.
+/// The JSON pointer of a whole document.
+const ROOT_POINTER: &str = "";
+
+/// Returns two entries for each key and each value of a template that has letters outside ASCII: the text alone, and
+/// the text with its pointer.
 pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
     let mut texts = BTreeSet::new();
 
-    // Nothing is edited. The copy is only made because the walk needs a mutable value. `""` is the JSON pointer of the root.
-    edit_strings(&mut template.clone(), "", &mut |pointer, text| {
+    // Nothing is edited. The copy is only made because `edit_strings` needs a mutable value.
+    edit_strings(&mut template.clone(), ROOT_POINTER, &mut |pointer, text| {
         if !text.is_ascii() {
             texts.extend([text.clone(), format!("{pointer}{POINTER_SEPARATOR}{text}")]);
         }
@@ -31,12 +37,13 @@ pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
     texts
 }
 
-/// Returns those of the results of [`outside_ascii`] that [`restore`] needs. The texts without a pointer come first.
+/// Returns the entries that [`restore`] needs: first all entries without a pointer, and then the entries with a pointer
+/// whose text is garbled in the same way as another text.
 pub fn without_needless_pointers(texts: &BTreeSet<String>) -> Vec<String> {
-    let (entries_with_pointer, mut needed_entries): (Vec<String>, Vec<String>) =
+    let (entries_with_pointer, entries_without_pointer): (Vec<String>, Vec<String>) =
         texts.iter().cloned().partition(|text| text.contains(POINTER_SEPARATOR));
 
-    let originals_by_garbled = by_garbled(&needed_entries);
+    let originals_by_garbled = by_garbled(&entries_without_pointer);
     let mut ambiguous = Vec::new();
     for entry in entries_with_pointer {
         let originals = originals_by_garbled.get(&garbled(without_pointer(&entry)));
@@ -44,17 +51,18 @@ pub fn without_needless_pointers(texts: &BTreeSet<String>) -> Vec<String> {
             ambiguous.push(entry);
         }
     }
-    needed_entries.extend(ambiguous);
-    needed_entries
+    [entries_without_pointer, ambiguous].concat()
 }
 
-/// Replaces each garbled key and value of a template for which exactly one of the `texts` fits, either alone or with its pointer.
+/// Replaces each garbled key and value of a template by its original from the entries in `texts`. If several originals
+/// fit, the pointer decides. If no single original fits, the question marks remain.
 pub fn restore(template: &mut Value, texts: &[String]) {
     let originals_by_garbled = by_garbled(texts);
-    edit_strings(template, "", &mut |pointer, returned| {
+    edit_strings(template, ROOT_POINTER, &mut |pointer, returned| {
         if !returned.contains('?') {
             return;
         }
+        // The keys in a pointer may have letters outside ASCII too, so entries are found by their garbled pointers.
         let with_pointer = format!("{}{POINTER_SEPARATOR}{returned}", garbled(pointer));
         let original = unique_original(&originals_by_garbled, returned)
             .or_else(|| unique_original(&originals_by_garbled, &with_pointer));

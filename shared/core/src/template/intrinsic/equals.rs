@@ -1,7 +1,9 @@
 //! `{"Fn::Equals": [left, right]}` is true if two values are the same string.
 //!
-//! A secret is not read for this. Its dynamic reference is compared instead. If a side uses an SSM parameter that an
-//! earlier stack of the run has yet to write, the result is false until the run comes to this stack.
+//! A secret is not read for this. Its dynamic reference is compared instead.
+//!
+//! A side may use an SSM parameter that an earlier stack of the run has yet to write. The result is then false for the
+//! time being. When the run comes to this stack, the condition is evaluated again with the real value.
 //!
 //! Source: AWS CloudFormation User Guide, "Condition functions".
 
@@ -35,8 +37,8 @@ fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<
 fn comparable_text(expression: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Option<String>> {
     let text = expect_text(&eval(expression, scope, at)?, at)?;
     match text.unknown() {
-        // `stored` returns `None` for a text with an unknown part, which is the case for `Unwritten`.
-        None | Some(Reason::Unwritten { .. }) => Ok(text.stored()),
+        None => Ok(text.stored()),
+        Some(Reason::Unwritten { .. }) => Ok(None),
         Some(reason) => {
             let message = format!("a condition must be known before the deploy; this value is {reason}");
             Err(Error::new(Code::UnresolvedReference, message)

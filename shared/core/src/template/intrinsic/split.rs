@@ -1,6 +1,6 @@
 //! `{"Fn::Split": [delimiter, string]}` splits a string at each delimiter and returns the list of the parts.
 //!
-//! A secret is never split, because its plaintext is not known here. The text around it is.
+//! A secret is never split, because its plaintext is not known here. Only the text around the secret is split.
 //!
 //! Source: AWS CloudFormation User Guide, "`Fn::Split`".
 
@@ -38,8 +38,8 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     let Some(text) = node.scalar_text() else {
         return Err(FUNCTION.error(&format!("splits a string, not {}", kind(&node)), at));
     };
-    // cdkd may keep an attribute of a custom resource as a secret. If that may contain the delimiter, CloudFormation
-    // would split it, so leaving it whole could give a wrong list.
+    // For example, a custom resource has returned `a,b`, and cdkd keeps that attribute as one secret. CloudFormation
+    // would split it into two items, but cdkd sees only a dynamic reference. An error is better than a wrong list.
     if text.secrets().any(|secret| may_have_delimiter(secret, delimiter)) {
         let error =
             FUNCTION.error("cannot split an attribute of a custom resource that cdkd treats as a secret", at);

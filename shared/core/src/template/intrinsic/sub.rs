@@ -51,11 +51,11 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut Te
             }
             SubPart::Variable(name) => {
                 if let Some(value) = variables.and_then(|variables| variables.get(name)) {
-                    // `""` says that no delimiter comes before the value.
-                    append_text(value, scope, &at.index(1).key(name), "", builder)?;
-                    continue;
+                    let no_delimiter = "";
+                    append_text(value, scope, &at.index(1).key(name), no_delimiter, builder)?;
+                } else {
+                    append_reference(name, scope, at, builder)?;
                 }
-                append_reference(name, scope, at, builder)?;
             }
         }
     }

@@ -1,14 +1,18 @@
-//! Finds out whether a macro has computed something from a placeholder. Such a result would be wrong for the real value.
+//! Finds out whether a macro has computed something from a placeholder. Such a result would be wrong for the real
+//! value.
 //!
-//! A *placeholder* is a made-up text that a macro gets instead of a secret or unknown value. An `Expansion` is the request that runs the
-//! macros of one template, and a *result* is the template that they return.
+//! A *placeholder* is a made-up text that a macro gets instead of a secret or unknown value. An `Expansion` is the
+//! request that runs the macros of one template, and a *result* is the template that they return.
 //!
-//! A macro that only copies a placeholder gives the same template for any placeholder, once the copies have become `Ref`s again.
-//! A macro that takes its length, for example, does not. So cdkd compares the results for two different sets of placeholders. If they
-//! differ, a third run with the first set tells real dependence from values that are new in every run, such as timestamps.
+//! A macro that only copies a placeholder gives the same template for any placeholder, once the copies have become
+//! `Ref`s again. A macro that takes its length, for example, does not. So the caller
+//! (`shared/aws/src/providers/macros.rs`) runs the macros up to three times:
 //!
-//! The caller first asks `Expansion::differ`. Only if the two results differ, it makes the third run and calls
-//! `Expansion::check_independence`.
+//! - `result` comes from the request itself.
+//! - `counterpart_result` comes from the same request with other placeholders. If `Expansion::differ` finds no
+//!   difference, nothing more is needed.
+//! - `repeated` comes from the first request once more. Whatever differs between `result` and `repeated` is *random*,
+//!   such as a timestamp. `Expansion::check_independence` refuses only differences that are not random.
 
 use std::sync::LazyLock;
 
@@ -24,10 +28,7 @@ impl Expansion {
         self.comparable(first) != self.comparable(second)
     }
 
-    /// Refuses a `result` that changes when the macros get the other placeholders of the [counterpart](Self::counterpart).
-    ///
-    /// A macro may also write something new each time, such as a timestamp. `repeated` comes from a second run with the first
-    /// placeholders, and the places in which it differs from `result` are ignored.
+    /// Refuses a `result` that differs from `counterpart_result` in more than its random parts, which `repeated` shows.
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`].
@@ -54,7 +55,8 @@ impl Expansion {
             .hint("give the macro a literal ASCII value, or deploy this stack with CloudFormation"))
     }
 
-    /// Parses a template without the hashes of SAM, which change with the value of any parameter.
+    /// Parses a result for comparing it. If SAM has run, its hashes are removed. For example, the logical id
+    /// `ApiDeployment47fc2d5f9d` becomes `ApiDeployment`, because that hash changes with the values of parameters.
     pub(super) fn comparable(&self, template: &[u8]) -> Value {
         static SAM_HASH: LazyLock<Option<Regex>> =
             LazyLock::new(|| Regex::new("(Deployment|Version|deployment id: )[0-9a-f]{10,}").ok());
@@ -68,12 +70,14 @@ impl Expansion {
     }
 }
 
-/// Returns the path of a value that is the same in `result` and `repeated`, and different in `other`. The path has the form
-/// `.Resources.Queue`, and is empty if it means the compared values themselves. The deepest such path is preferred.
+/// Returns the path of a value that depends on the parameters of the macros, or `None` if there is none.
 ///
-/// `result` and `repeated` come from two runs of the macros with the same input, and `other` from a run with other parameter values.
-/// Whatever differs between the first two is called *random*, such as a timestamp. `None` means that only random parts
-/// differ in `other`, or nothing at all.
+/// `result` and `repeated` come from two runs with the same parameter values, and `other` from a run with other values.
+/// For example, if `Timeout` is 11, 11 and 85 in these runs, it depends on the parameters. A timestamp that differs in
+/// all three runs is random, and is ignored.
+///
+/// The path has the form `.Resources.Queue`, and is empty for the compared values themselves. The deepest path is
+/// preferred.
 pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
     if result == other {
         return None;
@@ -82,8 +86,9 @@ pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value
         return Some(path);
     }
 
-    // This value itself depends on the parameters if it has no random parts, or if the difference goes beyond them.
-    let is_dependent = result == repeated || differs_beside_random_parts(result, repeated, other);
+    // No single member or item explains the difference, so the value is judged as a whole.
+    let has_no_random_parts = result == repeated;
+    let is_dependent = has_no_random_parts || differs_beside_random_parts(result, repeated, other);
     if is_dependent { Some(String::new()) } else { None }
 }
 
@@ -95,7 +100,8 @@ fn dependent_location_below(result: &Value, repeated: &Value, other: &Value) -> 
                 .as_object()
                 .is_some_and(|repeated_members| !repeated_members.keys().eq(members.keys()));
             for name in members.keys().chain(other_members.keys()) {
-                // If the names change with each run anyway, a name that only `other` has proves nothing.
+                // For example, a macro puts a timestamp into a logical id. Each run then has a name of its own, so a
+                // name that only `other` has proves nothing.
                 if has_random_names && !members.contains_key(name) {
                     continue;
                 }
@@ -116,7 +122,11 @@ fn dependent_location_below(result: &Value, repeated: &Value, other: &Value) -> 
     None
 }
 
-/// Whether `other` lacks something that `result` and `repeated` share in spite of their random parts: the number of members, or a word.
+/// Whether `other` lacks something that `result` and `repeated` share in spite of their random parts: the number of
+/// members or items, or a word.
+///
+/// For example, the runs give `small-1712`, `small-1713` and `large-1714`. The number is random, but the word `small`
+/// depends on the parameters.
 fn differs_beside_random_parts(result: &Value, repeated: &Value, other: &Value) -> bool {
     match (result, repeated, other) {
         (Value::Object(result), Value::Object(repeated), Value::Object(other)) => {
@@ -132,8 +142,8 @@ fn differs_beside_random_parts(result: &Value, repeated: &Value, other: &Value) 
     }
 }
 
-/// Splits a text into words. Two random hexadecimal numbers may share letters by chance, so the letters a to f are cut from the ends of
-/// each word, and short words are left out.
+/// Returns the words of a text that two runs are unlikely to share by chance. Two random hexadecimal numbers may well
+/// share a few letters. So the letters a to f are cut from both ends of each word, and short words are left out.
 fn significant_words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphabetic())
         .map(|word| word.trim_matches(|letter: char| letter.is_ascii_hexdigit()))

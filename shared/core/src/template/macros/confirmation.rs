@@ -1,6 +1,8 @@
 //! Confirms the result of the user's macros once the deploy knows the values for which they have got placeholders.
 //!
-//! No placeholder can show that a macro compares a parameter with one particular value, such as `prod`. Only the real value can. So:
+//! For example, a macro adds an alarm if the parameter `Stage` is `prod`, and `Stage` is not known when the macro first
+//! runs. No placeholder equals `prod`, so the check in `comparison.rs` sees no difference. Only the real value shows
+//! that the alarm is missing. The result is confirmed in three steps:
 //!
 //! 1. [`Expansion::keep_in`] stores the request in the `Metadata` of the expanded template.
 //! 2. During the deploy, [`Expansion::confirmation`] builds the same request with the values that are known by then.
@@ -37,15 +39,17 @@ pub struct Confirmation<'a> {
 pub enum MacroCheck {
     /// Nothing is checked. A rollback or an adoption has to deploy the earlier result of the macros as it is.
     Nothing,
-    /// Only values that had placeholders are checked. A redeployed revision keeps its other values, but its imports may have changed.
+    /// Only values that had placeholders are checked. This is for a revision that is deployed again. The revision keeps
+    /// its other values, but a placeholder may stand for an import that has changed.
     Placeholders,
     /// All values are checked, because an earlier stack of the run may have changed an SSM parameter since the macros have run.
     AllValues,
 }
 
 impl Expansion {
-    /// Adds this request to the `Metadata` of the `expanded` template, if a deploy may have to confirm the result. The request is thereby
-    /// stored with the deployed template, and is still there when cdkd deploys that template again because an import has changed.
+    /// Returns the `expanded` template with this request in its `Metadata`, if a deploy may have to confirm the result.
+    /// The request is then stored with the template. So it is still available when cdkd deploys the same template again
+    /// because an import has changed.
     pub fn keep_in(&self, expanded: Vec<u8>) -> Vec<u8> {
         let has_user_macros = self.has_user_macros();
         // The language extensions write the values of parameters into the template.
@@ -63,8 +67,8 @@ impl Expansion {
             return expanded;
         };
         // The request is stored as a string of JSON, so that its expressions are not taken for a part of the template.
-        // `readsParameters` tells `may_read` that a macro may use parameters to which the template does not refer, so
-        // that their values are looked up too.
+        // A macro of the user may read a parameter to which the template does not refer. `readsParameters` makes cdkd
+        // look up the SSM values of such parameters too (see `may_read`).
         let kept_request = json!({ "readsParameters": has_user_macros, "request": json!(self).to_string() });
         metadata.insert(METADATA_KEY.to_owned(), kept_request);
         Value::Object(template).to_string().into_bytes()
@@ -83,7 +87,8 @@ impl Expansion {
         requests
     }
 
-    /// Whether a parameter that the macros have got with its real value has another value now.
+    /// Whether any stack of the tree has a parameter whose real value has changed since the macros have got it. For
+    /// example, an earlier stack of the run has written a new value to an SSM parameter.
     pub fn any_is_outdated(tree: &StackTree<'_>) -> bool {
         for (path, expansion) in Self::kept_in(tree) {
             // No resources and imports are known here. A parameter that depends on one has no plain text, and is
@@ -101,7 +106,8 @@ impl Expansion {
         false
     }
 
-    /// Pairs this request with one that has the real values from `scope`. Returns `None` if `scope` has no new value that macros may see.
+    /// Pairs this request with a second one that has the current values from `scope`. Returns `None` if no value is
+    /// new, or if all new values are secret, still unknown or too long.
     pub fn confirmation(&self, scope: &Scope<'_>, check: MacroCheck) -> Option<Confirmation<'_>> {
         let mut values = BTreeMap::new();
         for (parameter, expression) in self.parameters_to_check(check) {
@@ -149,7 +155,8 @@ impl Expansion {
     }
 }
 
-/// Evaluates an expression for the request. Returns `None` if the value is secret, unknown or too long for a parameter.
+/// Evaluates an expression for the request. Returns `None` if the expression uses a parameter with `NoEcho`, or if the
+/// value is secret, unknown or too long for a parameter.
 fn value_for_macros(expression: &Value, scope: &Scope<'_>) -> Option<String> {
     for (name, declaration) in &scope.template.parameters {
         if declaration.no_echo && mentions(expression, name) {
@@ -198,7 +205,8 @@ impl Confirmation<'_> {
             ))
     }
 
-    /// Names the user's parameters that have new values. Those that cdkd has made up for expressions would mean nothing to the user.
+    /// Names the user's parameters that have new values, for the error. A parameter that cdkd has made up, such as
+    /// `CdkdExpression0`, would mean nothing to the user and is left out.
     fn describe_new_values(&self) -> String {
         let made_up_parameters: Vec<String> = self.with_placeholders.hidden.parameters().collect();
         let user_parameters: Vec<String> = self

@@ -45,13 +45,14 @@ impl HiddenExpressions {
     /// get placeholders, and the pseudo parameters that describe the stack, such as `AWS::StackId`.
     pub fn hide(document: &mut Document, unavailable_names: &[String]) -> Self {
         let mut hidden = Self::default();
+        let outside_of_loops: &[String] = &[];
         for (_, section) in document.iter_mut().filter(|(name, _)| *name != "Parameters") {
-            hidden.hide_in(section, unavailable_names, &[]);
+            hidden.hide_in(section, unavailable_names, outside_of_loops);
         }
         hidden
     }
 
-    /// Hides the expressions in one value. `loop_identifiers` are those of the enclosing `Fn::ForEach` loops.
+    /// Hides the expressions in one value. `loop_identifiers` are the identifiers of the enclosing `Fn::ForEach` loops.
     fn hide_in(&mut self, value: &mut Value, unavailable_names: &[String], loop_identifiers: &[String]) {
         if fails_on_placeholder(value, unavailable_names) && can_be_hidden(value, loop_identifiers) {
             let number = self.add(value);
@@ -78,7 +79,8 @@ impl HiddenExpressions {
         }
     }
 
-    /// Returns the number of an expression. Equal expressions share one number, and so one parameter.
+    /// Adds an expression unless an equal one is hidden already, and returns its number. Equal expressions share one
+    /// parameter.
     fn add(&mut self, expression: &Value) -> usize {
         if let Some(number) = self.0.iter().position(|hidden| hidden == expression) {
             return number;
@@ -108,8 +110,8 @@ impl HiddenExpressions {
     }
 }
 
-/// Whether a value still has an expression that needs the real value of one of the `unavailable_names`. After `hide`,
-/// only those are left that `can_be_hidden` has refused.
+/// Whether a value has an expression that needs the real value of one of the `unavailable_names`. After `hide`, this
+/// finds only the expressions that `can_be_hidden` has refused.
 pub(super) fn has_expression_to_hide(value: &Value, unavailable_names: &[String]) -> bool {
     match value {
         _ if needs_real_values(value) => mentions_any(value, unavailable_names),
@@ -125,14 +127,19 @@ fn fails_on_placeholder(expression: &Value, unavailable_names: &[String]) -> boo
     needs_real_values(expression) && mentions_any(expression, unavailable_names)
 }
 
-/// An expression that uses the identifier of a loop must stay in that loop, and one with an `Fn::Transform` must stay for its macro.
+/// Whether a parameter can take the place of an expression. There are two cases in which it cannot:
+///
+/// - The expression uses the identifier of an enclosing `Fn::ForEach`, and so has another value in each round.
+/// - The expression contains an `Fn::Transform`, whose macro would not run if the expression were hidden.
 fn can_be_hidden(expression: &Value, loop_identifiers: &[String]) -> bool {
     !mentions_any(expression, loop_identifiers) && !expression.to_string().contains(FN_TRANSFORM)
 }
 
-/// Whether an expression is a call that needs the real values of its arguments, whatever those refer to.
+/// Whether an expression is a call that would fail or give a wrong result if it got a placeholder. It does not check
+/// whether the arguments really have one.
 fn needs_real_values(expression: &Value) -> bool {
-    // If `Fn::FindInMap` yields the list of an `Fn::Join`, the whole join is hidden, because the new parameter would be a string.
+    // In `{"Fn::Join": [",", {"Fn::FindInMap": …}]}`, the inner call has to yield a list. The parameter that replaces a
+    // hidden expression is a string, so the whole join is hidden instead.
     FUNCTIONS_NEEDING_REAL_VALUES.iter().any(|function| expression.get(function).is_some())
         || expression["Fn::Join"][1].get("Fn::FindInMap").is_some()
 }
@@ -155,7 +162,8 @@ pub(super) fn substitute(value: &mut Value, parameter: &str, expression: &Value)
     }
 }
 
-/// Replaces `${parameter}` in the text of an `Fn::Sub`. An expression that is no string becomes a variable of that `Fn::Sub`.
+/// Replaces `${parameter}` in the text of an `Fn::Sub`, whose `arguments` are a string or `[text, variables]`. A string
+/// is written into the text. Any other expression is added to the variables under the name of the parameter.
 fn substitute_in_text(arguments: &mut Value, parameter: &str, expression: &Value) {
     let variable_in_text = format!("${{{parameter}}}");
     let text = if arguments.is_array() { arguments.get_mut(0) } else { Some(&mut *arguments) };

@@ -62,7 +62,9 @@ const METADATA_KEY: &str = "cdkd:macros";
 /// The sections of a template as plain JSON.
 type Document = Map<String, Value>;
 
-/// Returns the macros that CloudFormation has to run for a template. There are none if cdkd can expand it by itself, or refuses it.
+/// Returns the macros that CloudFormation has to run in a change set before cdkd can deploy a template. The set is
+/// empty if cdkd can handle all macros by itself, as it can `AWS::LanguageExtensions`. It is also empty if the template
+/// has a macro of AWS that cdkd refuses.
 pub fn needed(template: &[u8]) -> BTreeSet<String> {
     // Most templates have neither `Transform` nor `Fn::Transform`, and need not be parsed.
     if memchr::memmem::find(template, b"Transform\"").is_none() {
@@ -75,8 +77,8 @@ pub fn needed(template: &[u8]) -> BTreeSet<String> {
         transform_calls(&Value::Object(document.clone())).into_iter().filter_map(name_of).map(str::to_owned),
     );
 
-    // SAM is not needed if it has nothing to expand. Another macro may produce resources for SAM, but then the template
-    // goes to CloudFormation anyway.
+    // SAM is not needed if the template has nothing for it to expand. A macro of the user may produce resources for
+    // SAM, but that macro sends the template to CloudFormation anyway, and SAM then runs with it.
     if !uses_sam(&document) {
         names.remove(SAM);
     }
@@ -95,12 +97,15 @@ fn uses_sam(document: &Document) -> bool {
     document.contains_key("Globals") || any_map(document, &has_sam_type)
 }
 
+/// Whether cdkd evaluates a macro by itself, or runs it in a single-resource stack during the deploy. The latter
+/// applies to the rotation of secrets, and to SAM as far as serverless applications need it.
 fn is_handled_by_cdkd(macro_name: &str) -> bool {
     macro_name == LANGUAGE_EXTENSIONS || is_supported_macro(macro_name)
 }
 
-/// Whether a macro of the user may read a parameter, although the template does not refer to it. `parameters` marks
-/// such a template in its `Metadata` before the macros run, and `Expansion::keep_in` marks the expanded one.
+/// Whether a macro of the user may read a parameter, although the template does not refer to it. Such a template has
+/// the mark `readsParameters` in its `Metadata`. The function `parameters` sets the mark before the macros run, and
+/// `Expansion::keep_in` sets it in the expanded template.
 pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
     template.metadata[METADATA_KEY]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
 }
@@ -160,8 +165,9 @@ pub fn parameters(
     Ok(bound)
 }
 
-/// Parses only the parameters of a document. The rest becomes the properties of one dummy resource, so that
-/// [`Template::uses_parameter`] still works.
+/// Parses only the parameters of a document, because the other sections may be invalid until the macros have run. These
+/// sections become the properties of one dummy resource, so that [`Template::uses_parameter`] still finds the uses in
+/// them. `Rules` is left out, because a use in a rule does not count.
 fn parse_parameters(mut document: Document, stack: &str) -> Result<Template> {
     let parameters = document.shift_remove("Parameters").unwrap_or_else(|| json!({}));
     let mut template = Template::parse(json!({ "Parameters": parameters }).to_string().as_bytes(), stack)?;
@@ -183,7 +189,7 @@ pub struct Expansion {
     pub macros: BTreeSet<String>,
     /// The template for the change set.
     pub template: Value,
-    /// The values of its parameters. None is a secret, or refers to one.
+    /// The values for the parameters of the change set. They contain neither secrets nor dynamic references.
     pub parameters: BTreeMap<String, String>,
     /// The template as the user has written it. It is not serialized, because a [`Confirmation`] never calls [`Self::finish`].
     #[serde(skip)]
@@ -208,6 +214,7 @@ impl Expansion {
         let mut unknown_parameters: Vec<String> =
             without_values.map(|parameter| parameter.name.clone()).collect();
         let unavailable_names = names_without_real_values(&unknown_parameters);
+        // `BootstrapVersion` may get a placeholder too. But only a rule uses it, so no check has to vary or confirm it.
         unknown_parameters.retain(|name| name != BOOTSTRAP_VERSION);
 
         let mut request = with_stack_name(original.clone(), stack);
@@ -245,9 +252,13 @@ impl Expansion {
         })
     }
 
-    /// Builds the request anew with its `Fn::ForEach` loops expanded, if an expression in a loop takes a placeholder
-    /// apart. `new` cannot hide such an expression as long as it uses the identifier of its loop. In all other cases,
-    /// and if the loops cannot be expanded, this returns `self`.
+    /// Builds the request anew with its `Fn::ForEach` loops expanded, if that lets `new` hide more expressions.
+    ///
+    /// For example, a loop has an `Fn::Select` whose index is the identifier of the loop, and whose list is an unknown
+    /// parameter. The call would fail on the placeholder. But `new` can hide it only after the loop is expanded, when
+    /// each round has a call of its own.
+    ///
+    /// Returns `self` if there is no such expression, or if the loops cannot be expanded.
     ///
     /// # Errors
     /// Returns the errors of [`Self::new`].
@@ -275,13 +286,15 @@ impl Expansion {
         }
         let mut other = self.clone();
 
-        // Each placeholder gets its second spelling: in the template, within real values, and as the whole value of a parameter.
+        // Each placeholder gets its second spelling. Hidden texts, which stand for `{{resolve:` and for letters outside
+        // ASCII, may occur in the template and in the real values of parameters.
         let mut has_hidden_texts = respell_texts(&mut other.template);
         for text in other.parameters.values_mut() {
             let mut value = json!(text);
             has_hidden_texts |= respell_texts(&mut value);
             value.as_str().unwrap_or_default().clone_into(text);
         }
+        // The other placeholders are the whole value of a secret or unknown parameter.
         other.parameters.extend(other.placeholders.respell());
 
         let has_placeholders = has_hidden_texts || !self.unknown_parameters.is_empty();
@@ -298,8 +311,9 @@ impl Expansion {
         self.user_macros().next().is_some()
     }
 
-    /// Returns a digest that identifies this expansion. A macro of the user may give another result each time, so with such a macro
-    /// the digest also covers `run`, and so differs from run to run.
+    /// Returns a digest that identifies this expansion, under which its result can be cached. A macro of the user may
+    /// give another result each time. With such a macro, the digest also covers `run`, so that a later run does not
+    /// reuse the result.
     pub fn digest(&self, run: &str) -> Digest {
         let run = if self.has_user_macros() { Some(run) } else { None };
         Digest::compute(json!([self.stack, self.template, self.parameters, run]).to_string().as_bytes())
@@ -386,7 +400,8 @@ fn declared_parameters(
     let mut parameters = Vec::new();
     for (name, declared) in parse_parameters(original.clone(), stack)?.parameters {
         let value = bound.values.get(&name).and_then(|value| value_for_request(value, declared.no_echo));
-        // The request has what expressions get, which is the list itself and not the name of its SSM parameter.
+        // For a list from Parameter Store, the user gives the name of an SSM parameter. The request has the items that
+        // were looked up instead, so the parameter is an ordinary list there.
         let kind =
             if declared.kind == ParameterType::FetchedList { ParameterType::List } else { declared.kind };
         parameters.push(RequestParameter { name, kind, value });
@@ -437,8 +452,8 @@ fn template_for_change_set(
     leave_out_deploy_time_macros(&mut request, original);
 
     let mut template = Value::Object(request);
-    // A serverless application is expanded during the deploy, in a CloudFormation stack that has only this resource. Here a custom
-    // resource replaces it, because `Fn::GetAtt` may ask that for any attribute.
+    // A serverless application is expanded during the deploy, in a single-resource stack. In the change set, a custom
+    // resource takes its place, because a custom resource allows an `Fn::GetAtt` of any attribute.
     for (logical_id, _) in applications(original) {
         template["Resources"][logical_id] =
             json!({ "Type": "Custom::Application", "Properties": { "ServiceToken": "none" } });
@@ -483,7 +498,8 @@ fn restore_applications(template: &mut Value, original: &Document) {
     }
 }
 
-/// Declares the macros of AWS again for the deploy, but SAM only if a serverless application needs it.
+/// Sets the `Transform` of the expanded template to the macros of AWS that the original declares, because the deploy
+/// still needs them. SAM is included only if a serverless application is left for it to expand.
 fn restore_deploy_time_macros(template: &mut Document, original: &Document) {
     let mut macros = Vec::new();
     for name in declared_macros(original).filter_map(name_of) {
@@ -518,8 +534,11 @@ fn leave_out_deploy_time_macros(request: &mut Document, original: &Document) {
     }
 }
 
-/// Writes the name of the stack wherever CloudFormation would give it to a macro: in the arguments of `Fn::Transform`, and everywhere
-/// if the language extensions come before a macro of the user.
+/// Replaces `AWS::StackName` by the name of the user's stack wherever a macro would see its value. The change set
+/// belongs to a temporary stack, so the macro would otherwise get the name of that stack.
+///
+/// A macro always sees the value in the arguments of its `Fn::Transform`. If `AWS::LanguageExtensions` runs before a
+/// macro of the user, it writes the value into the whole template, so the name is replaced everywhere.
 fn with_stack_name(document: Document, stack: &str) -> Document {
     // `flatten` gives a nested stack the name that it has in templates.
     let name = json!(flatten(stack));
@@ -562,7 +581,8 @@ fn encode_text(text: &str) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// Returns JSON pointers to the outputs, and to the template itself, whose descriptions are too long once they are encoded for the request.
+/// Returns JSON pointers to the outputs, and to the template itself, whose descriptions are too long for the request. A
+/// valid description can become too long, because `encode_text` writes each letter outside ASCII as 16 characters.
 fn long_descriptions(document: &Document) -> Vec<String> {
     let mut pointers = Vec::new();
     for (name, output) in section_entries(document, "Outputs") {
@@ -571,7 +591,8 @@ fn long_descriptions(document: &Document) -> Vec<String> {
         }
     }
     if document.get("Description").is_some_and(is_too_long_description) {
-        pointers.push(String::new());
+        let whole_template = String::new();
+        pointers.push(whole_template);
     }
     pointers
 }
@@ -585,7 +606,8 @@ fn applications(document: &Document) -> impl Iterator<Item = (&String, &Value)> 
     section_entries(document, "Resources").filter(|(_, resource)| resource["Type"] == APPLICATION)
 }
 
-/// Returns the value of a parameter as a request has it, unless a part of it is secret or not known.
+/// Returns the value of a parameter as one text, with commas between the items of a list. Returns `None` if a part of
+/// the value is secret or not known.
 fn plain_text(value: &Node) -> Option<String> {
     match value {
         Node::List(items) => Some(items.iter().map(Node::as_plain).collect::<Option<Vec<_>>>()?.join(",")),

@@ -55,7 +55,8 @@ fn hide_letter(letter: char) -> String {
     }
 }
 
-/// Reverses [`hide_texts`]. The placeholders have letters of both cases, so they show whether a macro has changed the case of a text.
+/// Reverses [`hide_texts`], for both spellings. A placeholder such as `cdkdLetter0000fc` has letters of both cases. So
+/// if a macro has changed the case of a text, the placeholder shows it.
 ///
 /// # Errors
 /// Returns `UnsupportedIntrinsic` if a macro has changed the case of a dynamic reference.
@@ -72,7 +73,8 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
             .replace(HIDDEN_REFERENCE_START, REFERENCE_START)
     });
 
-    // Each exact copy has been replaced, so one that is still found without regard to case was changed by a macro.
+    // Each exact copy of `HIDDEN_REFERENCE_START` has been replaced. If one is left in another case, such as
+    // `{{CDKD-RESOLVE:`, a macro has changed the case of the whole dynamic reference.
     if value.to_string().to_lowercase().contains(&HIDDEN_REFERENCE_START.to_lowercase()) {
         return Err(Error::new(
             Code::UnsupportedIntrinsic,
@@ -83,7 +85,8 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
     Ok(())
 }
 
-/// Returns the letter for a match of `HIDDEN_LETTER`. If a macro has changed the case of the placeholder, the letter gets that case too.
+/// Returns the letter for a match of `HIDDEN_LETTER`. If a macro has changed the case of the placeholder, the letter
+/// gets that case too: `CDKDLETTER0000FC` becomes `Ü` instead of `ü`.
 fn reveal_letter(captures: &Captures<'_>) -> String {
     let code_point = u32::from_str_radix(&captures[2], 16).ok();
     let Some(letter) = code_point.and_then(char::from_u32) else { return captures[0].to_owned() };
@@ -131,7 +134,8 @@ struct Placeholder {
 }
 
 impl Placeholder {
-    /// Whether `value` is a copy of this list parameter, which comes back as a JSON list of its items.
+    /// Whether `value` is a copy of this list parameter. A macro gets such a parameter as a list, so the placeholder
+    /// `cdkdvalue0x` comes back as `["cdkdvalue0x"]`.
     fn is_copied_as_list(&self, value: &Value) -> bool {
         self.is_list && *value == self.text.split(',').collect::<Value>()
     }
@@ -149,8 +153,9 @@ impl Placeholders {
         self.0.iter().any(|placeholder| placeholder.parameter == parameter)
     }
 
-    /// Gives all placeholders their second spelling, and returns the new texts by the names of the parameters. The new texts differ from
-    /// the first in all that macros usually look at: length, case and separators. A list gets a second item.
+    /// Gives all placeholders their second spelling, and returns the new texts by the names of the parameters. The
+    /// second spelling differs from the first in all that macros usually look at: length, case and separators. A list
+    /// gets a second item.
     pub(crate) fn respell(&mut self) -> Vec<(String, String)> {
         for (number, placeholder) in self.0.iter_mut().enumerate() {
             let text = format!("Other-Cdkd_Value:{number}/{}.Y", "Long".repeat(16));
@@ -159,10 +164,11 @@ impl Placeholders {
         self.0.iter().map(|placeholder| (placeholder.parameter.clone(), placeholder.text.clone())).collect()
     }
 
-    /// Adds the name and the id of the temporary stack in which the macros have run. Where a macro has copied them, `replace_by_references` writes
-    /// `AWS::StackName` and `AWS::StackId`, which then refer to the user's stack.
+    /// Returns these placeholders plus two more: the name and the id of the temporary stack in which the macros have
+    /// run. If a macro has copied that name or id, `replace_by_references` writes a `Ref` of `AWS::StackName` or
+    /// `AWS::StackId`, which then means the user's stack.
     pub(crate) fn with_stack(&self, name: &str, id: &str) -> Self {
-        // The id contains the name, so it comes first.
+        // The id contains the name, so the id has to be replaced first.
         let pseudo = [(id, "AWS::StackId"), (name, "AWS::StackName")].map(|(text, parameter)| Placeholder {
             text: text.to_owned(),
             parameter: parameter.to_owned(),
@@ -182,8 +188,8 @@ impl Placeholders {
         }
     }
 
-    /// Replaces placeholders by real values, which are given by the names of their parameters. Unlike that of
-    /// `replace_by_references`, the result is only compared, and never deployed.
+    /// Replaces placeholders by real values, which are given by the names of their parameters. The resulting template
+    /// is only compared with another result, and never deployed.
     pub(crate) fn replace_by_values(&self, template: &mut Value, values: &BTreeMap<String, String>) {
         for placeholder in &self.0 {
             let Some(value) = values.get(&placeholder.parameter) else { continue };
@@ -202,6 +208,7 @@ impl Placeholders {
         }
         match value {
             Value::String(text) => match self.pieces(text).as_slice() {
+                // The text has no placeholder.
                 [] | [Value::String(_)] => {}
                 [reference] => reference.clone_into(value),
                 pieces => *value = json!({ "Fn::Join": ["", pieces] }),
