@@ -47,7 +47,7 @@ pub fn reference(type_name: &str, identifier: &str, model: &Value) -> String {
         return reference_of(identifier).unwrap_or_else(|| identifier.to_owned());
     }
 
-    // For some types, `Ref` returns another property if the resource lacks a certain one.
+    // For example, `Ref` returns the `GroupName` of a security group that has no `VpcId`.
     let property = match facts(type_name).attributes.reference_without {
         Some((missing, fallback)) if model.get(missing).is_none() => Some(fallback),
         _ => referred_property(type_name),
@@ -70,8 +70,8 @@ pub fn identifier_of_reference(
 ) -> Option<String> {
     if let Some(identifier_of) = facts(&schema.type_name).identifier.identifier_of_reference {
         let identifier = identifier_of(account, region, reference);
-        // The physical id of a resource that CloudFormation has imported may already be its identifier. That is assumed
-        // if the identifiers of the type are ARNs and the physical id is a single ARN too.
+        // For example, the physical id of an EventBridge rule is usually its name, and its identifier is its ARN. But
+        // if CloudFormation has imported the rule, the physical id may already be that ARN.
         let is_identifier =
             identifier.starts_with("arn:") && reference.starts_with("arn:") && !reference.contains('|');
         return Some(if is_identifier { reference.to_owned() } else { identifier });
@@ -80,13 +80,13 @@ pub fn identifier_of_reference(
 }
 
 /// Returns the identifier of a resource from its physical id (`reference`) and its model, or `None` if both together
-/// lack a part of the identifier. Unlike `identifier_of_reference`, it needs no account and region, and so it does
-/// not apply the type's fact of that name. The first of these ways that works is taken:
+/// lack a part of the identifier. Unlike `identifier_of_reference`, this function has no account and no region, and so
+/// cannot build an ARN from a name. The first of these ways that works is taken:
 ///
 /// 1. The physical id is the compound identifier itself.
-/// 2. The facts of the type compute the identifier from the model.
-/// 3. The model has all parts of the identifier.
-/// 4. The physical id is the one part that the model lacks.
+/// 2. The facts of the type compute the identifier from the model, as for an EC2 route.
+/// 3. The model has all parts of the identifier, as the `RestApiId` and the `StageName` of a stage.
+/// 4. The physical id is the one part that the model lacks, as the generated `Id` of a Lambda permission.
 /// 5. The physical id has as many parts as the identifier.
 pub(crate) fn identifier_from_physical_id_and_model(
     schema: &TypeSchema,
@@ -105,8 +105,9 @@ pub(crate) fn identifier_from_physical_id_and_model(
     }
 
     let mut model = model_with_computed_part(type_name, reference, model);
-    // The identifier from the model counts only if `Ref` would give this physical id for it. The physical id may have
-    // another form than the properties, such as a domain name without its last dot.
+    // The identifier from the model counts only if `Ref` would give this physical id for it. The two are compared
+    // through `reference`, because the physical id may have another form than the properties. For example, the physical
+    // id of a DNS record is its name without the last dot.
     if let Some(from_model) = identifier(schema, &model)
         && self::reference(type_name, &from_model, &model) == reference
     {
@@ -139,8 +140,9 @@ fn model_with_computed_part(type_name: &str, reference: &str, model: &Value) -> 
     completed
 }
 
-/// Returns the property whose value is the physical id. Unless the schema names it, it is the only part of the identifier, or the only
-/// one that AWS generates: a template has all the others.
+/// Returns the property whose value is the physical id. That is the property which the schema names for `Ref`, or else
+/// the only part of the identifier. Of several parts, it is the only part that AWS generates, because the template has
+/// the other parts.
 fn property_with_physical_id(schema: &TypeSchema) -> Option<&str> {
     if let Some(property) = &schema.reference {
         return Some(property.as_str());
@@ -155,7 +157,8 @@ fn property_with_physical_id(schema: &TypeSchema) -> Option<&str> {
     Some(only_generated_part.top())
 }
 
-/// Whether a physical id is a compound identifier, whose parts are those of the model as far as it has them.
+/// Whether a physical id is the compound identifier of the resource, such as `a1b2c3|prod`. The id must have the right
+/// number of parts, and each part must equal its property in the model. A property that the model lacks is not checked.
 pub(crate) fn is_compound_identifier(schema: &TypeSchema, id: &str, model: &Value) -> bool {
     let parts: Vec<&str> = id.split('|').collect();
     let identifier_paths = &schema.primary_identifier;
@@ -183,8 +186,9 @@ fn referred_property(type_name: &str) -> Option<&'static str> {
     Entry::find(type_name)?.schema()?.reference.as_deref()
 }
 
-/// Returns the identifier that a resource has after an update to these `properties`. It differs from the old `identifier` only for the few
-/// types in which an update may change a part of it.
+/// Returns the identifier that a resource has after an update to these `properties`. It differs from the old
+/// `identifier` only for the few types whose update may change a part of the identifier, such as the `Type` of a DNS
+/// record.
 pub(crate) fn identifier_after_update(type_name: &str, identifier: String, properties: &Value) -> String {
     let changeable_parts = facts(type_name).identifier.changing_identifier;
     if changeable_parts.is_empty() {

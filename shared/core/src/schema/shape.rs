@@ -1,5 +1,5 @@
-//! This module knows which type of scalar a resource type has at which place. [`coerce`](super::coerce()) uses
-//! it.
+//! Says which properties of a resource type are strings, numbers or booleans, at any depth. With that,
+//! [`coerce`](super::coerce()) turns the timeout `"60"` of a template into the `60` that Cloud Control wants.
 //!
 //! [`Shapes`] is a compact text for that, which the table of types stores. Most of this file makes the text from a JSON schema:
 //!
@@ -86,7 +86,7 @@ fn shape_of_member<'t>(object: &'t str, wanted: &str) -> Option<Shape<'t>> {
 impl Shapes {
     /// Reads the shapes from the schema of a type, without the properties for which `skip` returns true.
     pub(super) fn from_schema(schema: &Value, skip: impl Fn(&str) -> bool) -> Self {
-        let mut reader = SchemaReader { schema, remaining_nodes: 200_000 };
+        let mut reader = SchemaReader { schema, remaining_nodes: MAX_SCHEMA_NODES };
         let Form::Object(mut root) = reader.read(schema, MAX_SCHEMA_DEPTH) else { return Self::default() };
         root.retain(|name, _| !skip(name));
         let mut layout = Layout { reader, positions: HashMap::new(), objects: Vec::new() };
@@ -137,6 +137,8 @@ impl Shapes {
 
 /// How many levels of a schema are read outside of its definitions. Schemas are not deeper than this.
 const MAX_SCHEMA_DEPTH: usize = 24;
+/// How many nodes of one schema are read. Any further node counts as allowing every value.
+const MAX_SCHEMA_NODES: usize = 200_000;
 
 /// The values that a node of a schema allows.
 #[derive(Clone, Debug, PartialEq)]
@@ -144,8 +146,8 @@ enum Form<'s> {
     /// Any value, or alternatives such as "string or integer", where `"60"` does not tell which one is meant.
     Any,
     Text,
-    /// A string from an `enum` in which no value could be a number or boolean. Unlike `Text`, it needs no conversion,
-    /// because a template can only write a valid value as a string.
+    /// A string from an `enum` of words, such as `Enabled` and `Suspended`. Unlike `Text`, it needs no conversion,
+    /// because a template can write these values only as strings. An `enum` with `"1"` or `"true"` is `Text`.
     Word,
     Integer,
     Number,
@@ -176,12 +178,12 @@ impl<'s> SchemaReader<'s> {
         if let Some(pointer) = node.get("$ref").and_then(Value::as_str) {
             form = self.intersection(form, Form::Defined(pointer), depth);
         }
-        for part in list(node, "allOf") {
+        for part in array_at(node, "allOf") {
             let part = self.read(part, depth - 1);
             form = self.intersection(form, part, depth);
         }
         for keyword in ["oneOf", "anyOf"] {
-            let mut alternatives = list(node, keyword).iter();
+            let mut alternatives = array_at(node, keyword).iter();
             let Some(first) = alternatives.next() else { continue };
             let mut any_alternative = self.read(first, depth - 1);
             for other in alternatives {
@@ -257,7 +259,7 @@ impl<'s> SchemaReader<'s> {
         }
     }
 
-    /// Returns the form of values that have one of the two forms.
+    /// Returns the form of values that have one of the two forms, as `oneOf` and `anyOf` ask for.
     fn union(&mut self, a: Form<'s>, b: Form<'s>, depth: usize) -> Form<'s> {
         match (a, b) {
             (a, b) if a == b => a,
@@ -267,8 +269,8 @@ impl<'s> SchemaReader<'s> {
                 self.union(defined, other, depth - 1)
             }
             (Form::Text, Form::Word) | (Form::Word, Form::Text) => Form::Text,
-            // If a string is allowed beside a list or an object, it contains JSON or a name. Such a string
-            // stays as it is.
+            // For example, a policy may be given as an object, or as JSON in a string. The string needs no conversion,
+            // so only the form of the list or the object matters.
             (Form::Text | Form::Word, container @ (Form::List(_) | Form::Object(_)))
             | (container @ (Form::List(_) | Form::Object(_)), Form::Text | Form::Word) => container,
             (Form::Integer, Form::Number) | (Form::Number, Form::Integer) => Form::Number,
@@ -280,7 +282,7 @@ impl<'s> SchemaReader<'s> {
         }
     }
 
-    /// Returns the form of values that have both forms.
+    /// Returns the form of values that have both forms, as `allOf` asks for.
     fn intersection(&mut self, a: Form<'s>, b: Form<'s>, depth: usize) -> Form<'s> {
         match (a, b) {
             (Form::Any, other) | (other, Form::Any) => other,
@@ -296,14 +298,14 @@ impl<'s> SchemaReader<'s> {
             (Form::Object(a), Form::Object(b)) => {
                 Form::Object(merge(a, b, |a, b| self.intersection(a, b, depth - 1)))
             }
-            // No value has both forms. The service reports this.
+            // No value has both forms, so nothing is converted, and the service decides about the value.
             _ => Form::Any,
         }
     }
 }
 
-/// Merges the members of two objects. A member that only one object has stays, because it does not occur in
-/// values of the other form.
+/// Merges the members of two objects. `join` combines the forms of a member that both objects have. A member that only
+/// one object has keeps its form.
 fn merge<T>(mut a: Members<T>, b: Members<T>, mut join: impl FnMut(T, T) -> T) -> Members<T> {
     for (name, b) in b {
         let joined = match a.remove(&name) {
@@ -315,13 +317,14 @@ fn merge<T>(mut a: Members<T>, b: Members<T>, mut join: impl FnMut(T, T) -> T) -
     a
 }
 
-fn list<'s>(node: &'s Value, key: &str) -> &'s [Value] {
+/// Returns the items of the array that a node has under `key`, or no items if it has no such array.
+fn array_at<'s>(node: &'s Value, key: &str) -> &'s [Value] {
     node.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Whether the node lists its values, and none of them could be a number or boolean in a template.
 fn allows_only_words(node: &Value) -> bool {
-    let words = list(node, "enum");
+    let words = array_at(node, "enum");
     let is_word =
         |word: &Value| word.as_str().is_some_and(|word| serde_json::from_str::<Value>(word).is_err());
     !words.is_empty() && words.iter().all(is_word)
@@ -406,8 +409,8 @@ impl<'s> Layout<'s> {
         texts.join(";")
     }
 
-    /// Drops the members below which nothing has to be converted. The member `*` applies to every name that the text
-    /// lacks, so an object with `*` keeps such members as `Open`.
+    /// Drops the members below which nothing has to be converted. An object with the member `*` keeps these members, as
+    /// `Open`. For example, without `Config-` in `Config-,*#`, the value of `Config` would be converted to an integer.
     fn remove_members_without_scalars(&mut self) {
         let has_scalars = self.find_objects_with_scalars();
         for object in &mut self.objects {
@@ -416,8 +419,8 @@ impl<'s> Layout<'s> {
                     *numbered = NumberedForm::Open;
                 }
             }
-            // A member whose name the text cannot hold is left out. `*` would wrongly apply to it, so `*` is left out
-            // too.
+            // The text cannot hold a name such as `aws:SourceArn`, because `:` is a sign. Such a member is left out.
+            // `*` would then wrongly apply to the member, so `*` is left out too.
             if object.keys().any(|name| is_unwritable(name)) {
                 object.retain(|name, _| !is_unwritable(name) && name != "*");
             }
@@ -462,7 +465,8 @@ impl<'s> Layout<'s> {
                 refined.push(*class_by_text.entry(text).or_insert(unused_class));
             }
             classes = refined;
-            if class_by_text.len() <= previous_class_count {
+            let has_split_a_class = class_by_text.len() > previous_class_count;
+            if !has_split_a_class {
                 return classes;
             }
             previous_class_count = class_by_text.len();
@@ -499,7 +503,7 @@ fn is_unwritable(name: &str) -> bool {
     name.contains([',', ';', ' ', '=', '\n']) || name.contains(SIGNS) || !name.is_ascii()
 }
 
-/// Whether a form contains a scalar with a known type.
+/// Whether a form contains a scalar with a known type. `has_scalars` has the answer for each object, by its position.
 fn contains_scalars(numbered: &NumberedForm, has_scalars: &[bool]) -> bool {
     match numbered {
         NumberedForm::Open => false,

@@ -156,9 +156,11 @@ impl<'c> Cleaner<'c> {
         result
     }
 
-    /// Reports `stored_digest` if `hash_function` computes it from a known plaintext, because a short secret could be
-    /// guessed from it. Returns the secret if the caller may replace the digest, and `None` if no plaintext has this
-    /// digest or the digest has to stay.
+    /// Reports `stored_digest` if it is the digest of a known plaintext, as `hash_function` computes it. A short secret
+    /// could be guessed from its digest.
+    ///
+    /// Returns the secret if the caller may replace the digest. Returns `None` if no plaintext has this digest, or if
+    /// the digest has to stay.
     pub fn report_digest(
         &mut self,
         stored_digest: &str,
@@ -167,26 +169,24 @@ impl<'c> Cleaner<'c> {
         let plaintext = self.redactor.plaintext_with_digest(stored_digest, hash_function)?;
         let found = self.redactor.find(plaintext).pop()?;
         let secret = self.secret_of(&found)?;
-        let stays = self.evidence.obstacle(&secret, plaintext, found.sensitivity);
-        self.add_finding(&secret, found.numbers, stays);
-        stays.is_none().then_some(secret)
+        let obstacle = self.evidence.obstacle(&secret, plaintext, found.sensitivity);
+        self.add_finding(&secret, found.numbers, obstacle);
+        obstacle.is_none().then_some(secret)
     }
 
     /// Reports a plaintext that the caller has removed itself.
     pub fn report_removed(&mut self, secret: &Secret) {
-        self.add_finding(secret, Vec::new(), None);
+        // The caller has found the plaintext by its place, and not by matching a known value.
+        let no_plaintext_indexes = Vec::new();
+        let no_obstacle = None;
+        self.add_finding(secret, no_plaintext_indexes, no_obstacle);
     }
 
-    /// Adds a finding at the current path.
-    fn add_finding(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
+    /// Adds a finding at the current path. Without an `obstacle`, the finding says that the plaintext was replaced.
+    fn add_finding(&mut self, secret: &Secret, plaintext_indexes: Vec<usize>, obstacle: Option<Obstacle>) {
         // A key may have the plaintext of a secret, and the path becomes a part of the report.
         let location = self.redactor.text(&self.path.join("."));
-        self.findings.push(Finding {
-            secret: secret.clone(),
-            plaintext_indexes: numbers,
-            location,
-            obstacle: stays,
-        });
+        self.findings.push(Finding { secret: secret.clone(), plaintext_indexes, location, obstacle });
     }
 
     /// Reports the plaintexts in a name. A name is never changed (requirement S10), and a plain word in it is not taken for a
@@ -213,8 +213,9 @@ impl<'c> Cleaner<'c> {
         self.add_finding(secret, found.numbers, obstacle.or(Some(default_obstacle)));
     }
 
-    /// Reports the plaintexts in a name whose whole entry can be dropped from the document. Returns `true` if the name has a
-    /// leak. The findings then say that it was removed, so the caller has to drop the entry.
+    /// Reports the plaintexts in a name whose whole entry can be dropped, such as the `sourceStack` of an entry in
+    /// `outputReads`. Returns `true` if the name has a leak. The findings then say that the leak was removed, so the
+    /// caller has to drop the entry.
     pub(crate) fn report_dropped_name(&mut self, name: &str) -> bool {
         let earlier_count = self.findings.len();
         self.report_name(name, Obstacle::Name);
@@ -230,8 +231,8 @@ impl<'c> Cleaner<'c> {
         has_leak
     }
 
-    /// Reports the plaintexts in the key of an output. The key may be the name of an export, which a
-    /// template can make of a secret. So a key that is a secret as a whole counts, even if it is a mere word.
+    /// Reports the plaintexts in the key of an output. The key may be the name of an export, and a template can use a
+    /// secret as that name. So if the whole key equals a secret, it is reported even if it is a plain word.
     pub fn report_output_key(&mut self, key: &str) {
         let whole_key = self.redactor.find(key).into_iter().find(|found| found.range == (0..key.len()));
         if let Some(found) = whole_key
@@ -283,7 +284,8 @@ impl<'c> Cleaner<'c> {
         }
     }
 
-    /// Whether an earlier finding says that the same secret stays, and agrees on whether the match is by chance.
+    /// Whether an earlier finding already says that the same secret stays. A match by chance and a real leak are told
+    /// apart, so that an earlier match by chance does not hide a leak.
     fn is_reported_as_staying(&self, finding: &Finding) -> bool {
         let mut staying = self.findings.iter().filter(|earlier| earlier.obstacle.is_some());
         staying.any(|earlier| {
@@ -296,7 +298,8 @@ impl<'c> Cleaner<'c> {
         match node {
             Node::Text(text) => Node::Text(self.clean_text(text, text_with_secret(in_template), field)),
             Node::Number(number) => {
-                // A secret that consists of digits may have become a number. Only the template can show that.
+                // A secret that consists of digits, such as a port, may be recorded as a number. A number counts as a
+                // possible plaintext only if the template has a secret at its path.
                 let Some(template_text) = text_with_secret(in_template) else { return Node::Number(number) };
                 let text = Text::plain(number.to_string());
                 let cleaned = self.clean_text(text.clone(), Some(template_text), field);
@@ -348,7 +351,8 @@ impl<'c> Cleaner<'c> {
     fn clean_text(&mut self, text: Text, template_text: Option<&Text>, field: Field<'_>) -> Text {
         let stored = text.stored().unwrap_or_default();
         if let Some(template_text) = template_text {
-            if template_text.stored().as_ref() == Some(&stored) {
+            let already_has_references_of_template = template_text.stored().as_ref() == Some(&stored);
+            if already_has_references_of_template {
                 return text;
             }
             if let Some(parts) = self.split_like_template(&stored, template_text.pieces()) {
@@ -404,8 +408,9 @@ impl<'c> Cleaner<'c> {
             Piece::Unknown(_) => true,
         };
 
+        // `take_while` lets either all prefixes through, or none.
         let of_any_length = prefixes(text).take_while(move |_| has_any_length).map(move |part| match piece {
-            Piece::Secret(secret) => Part::Secret { secret: secret.clone(), part, number: None },
+            Piece::Secret(secret) => Part::Secret { secret: secret.clone(), part, plaintext_index: None },
             _ => Part::Text(part),
         });
         self.exact_matches(text, piece).into_iter().chain(of_any_length)
@@ -418,10 +423,10 @@ impl<'c> Cleaner<'c> {
             Piece::Plain(plain) => parts.extend(prefix_equal_to(text, plain).map(Part::Text)),
             Piece::Secret(secret) => {
                 if let Some(part) = prefix_equal_to(text, &secret.token) {
-                    parts.push(Part::Secret { secret: secret.clone(), part, number: None });
+                    parts.push(Part::Secret { secret: secret.clone(), part, plaintext_index: None });
                 }
-                for (part, number) in self.redactor.plaintexts_at_start(text, secret) {
-                    parts.push(Part::Secret { secret: secret.clone(), part, number: Some(number) });
+                for (part, index) in self.redactor.plaintexts_at_start(text, secret) {
+                    parts.push(Part::Secret { secret: secret.clone(), part, plaintext_index: Some(index) });
                 }
             }
             Piece::Unknown(_) => {}
@@ -435,9 +440,12 @@ impl<'c> Cleaner<'c> {
         for part in parts {
             match part {
                 Part::Text(text) => self.replace_by_value(text, field, &mut out),
-                Part::Secret { secret, part, number } => {
-                    if part != secret.token {
-                        self.add_finding(&secret, number.into_iter().collect(), None);
+                Part::Secret { secret, part, plaintext_index } => {
+                    let is_already_reference = part == secret.token;
+                    if !is_already_reference {
+                        // The template has this secret in the same place, so the match is no chance.
+                        let no_obstacle = None;
+                        self.add_finding(&secret, plaintext_index.into_iter().collect(), no_obstacle);
                     }
                     out.push(Piece::Secret(secret));
                 }
@@ -461,10 +469,10 @@ impl<'c> Cleaner<'c> {
             }
 
             let is_create_only = matches!(field, Field::Property(schema) if self.is_create_only(schema));
-            let obstacle = self.evidence.obstacle(&secret, part, found.sensitivity);
-            let stays = obstacle.or(is_create_only.then_some(Obstacle::CreateOnly));
-            self.add_finding(&secret, found.numbers, stays);
-            if stays.is_some() {
+            let obstacle_from_evidence = self.evidence.obstacle(&secret, part, found.sensitivity);
+            let obstacle = obstacle_from_evidence.or(is_create_only.then_some(Obstacle::CreateOnly));
+            self.add_finding(&secret, found.numbers, obstacle);
+            if obstacle.is_some() {
                 continue;
             }
 
@@ -479,8 +487,8 @@ impl<'c> Cleaner<'c> {
     }
 
     /// Returns the secret to which a plaintext belongs. A match has no `secret` if the plaintexts of several secrets
-    /// are equal or overlap. The first one is then returned, and the next deploy of the stack corrects the record if it
-    /// was another.
+    /// are equal or overlap. The first of these secrets is then returned. If the template refers to another of them,
+    /// the next deploy of the stack corrects the record.
     fn secret_of(&self, found: &Found<'_>) -> Option<Secret> {
         if let Some(secret) = found.secret {
             return Some(secret.clone());
@@ -504,12 +512,12 @@ impl<'c> Cleaner<'c> {
 /// The part of a stored text that corresponds to one piece of the template's text.
 enum Part<'t> {
     Text(&'t str),
-    /// The template has `secret` where the stored text has `part`. If that is a known plaintext, `number` is its index, as in
-    /// [`Finding::plaintext_indexes`].
+    /// The template has `secret` where the stored text has `part`. If `part` is a known plaintext, `plaintext_index` is
+    /// its index, as in [`Finding::plaintext_indexes`].
     Secret {
         secret: Secret,
         part: &'t str,
-        number: Option<usize>,
+        plaintext_index: Option<usize>,
     },
 }
 

@@ -53,7 +53,8 @@ pub struct Evidence {
     has_foreign_records: bool,
     /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
     references_in_outputs: BTreeSet<String>,
-    /// The results of the search in the stacks, which the caller sets before it examines the documents of a run.
+    /// What the scrub has decided about each secret in the documents of stacks. The scrub examines the stacks first,
+    /// and sets this field only for the documents of runs.
     pub in_stacks: StackVerdicts,
 }
 
@@ -100,8 +101,9 @@ impl Evidence {
         sensitivity: Sensitivity,
     ) -> Option<Obstacle> {
         if let Some(minted) = &secret.minted {
-            // AWS or a handler has generated this secret. A handler's value cannot be read again, so it must not be masked while
-            // a resource still uses it.
+            // AWS or a handler has generated this secret, so only a mask could take its place. For example, a custom
+            // resource has returned a password that a function has in its environment. The password cannot be read
+            // again, so the next deploy needs the recorded value.
             let is_used_by_resource =
                 schema::is_custom(&minted.type_name) && self.computed.contains(matched_text);
             let is_needed = is_used_by_resource || self.deploy_inputs.contains(matched_text);
@@ -116,8 +118,9 @@ impl Evidence {
             return Some(Obstacle::Chance);
         }
 
-        // A setting, or a plain word such as `postgres`, is a leak only if nothing else explains it. Unless it is a
-        // credential, there must also be a sign that it was copied out of the secret.
+        // A setting such as a host name, or a plain word such as `postgres`, often occurs by chance. It is no leak if
+        // it has another source, for example a literal in the template. Without such a source, a password that is a
+        // plain word counts as a leak. A setting also needs a sign that it was copied out of the secret.
         if sensitivity == Sensitivity::Setting || is_plain_word_or_number(matched_text) {
             let may_have_leaked = sensitivity == Sensitivity::Credential
                 || self.may_have_leaked_as_setting(secret, matched_text);
@@ -135,6 +138,7 @@ impl Evidence {
     }
 
     /// Whether the text is an id that AWS or a handler has chosen, and that somebody has copied into the secret.
+    /// For example, a secret has the ARN of a queue as a field. The same ARN in the record is then no leak.
     fn is_public_id(&self, secret: &Secret, text: &str) -> bool {
         if self.public_ids.contains(text) {
             return true;
@@ -142,8 +146,9 @@ impl Evidence {
         self.chosen_by_handlers.contains(text) && may_be_returned_id(secret, text)
     }
 
-    /// Whether the search of the stacks has judged the value to be only a setting. The documents of a run rely on that verdict,
-    /// because the resource that they name may since have been deleted or moved.
+    /// Whether the search of the stacks has judged the value to be only a setting. The documents of a run rely on that
+    /// verdict. For example, an old plan names a bucket that has since moved to another stack, so the current record of
+    /// the planned stack no longer explains the name.
     fn is_setting_in_stacks(&self, secret: &Secret, text: &str) -> bool {
         if self.has_leaked_in_stacks(secret) {
             return false;
@@ -155,7 +160,8 @@ impl Evidence {
         self.in_stacks.leaked.contains(&secret.token)
     }
 
-    /// Whether there is a sign that a setting was copied out of the secret. A plain word is never taken for such a copy.
+    /// Whether there is a sign that a setting was copied out of the secret: another tool has written the text into a
+    /// record, or the secret has leaked in a stack. A plain word is never taken for such a copy.
     fn may_have_leaked_as_setting(&self, secret: &Secret, text: &str) -> bool {
         if is_plain_word_or_number(text) {
             return false;
@@ -163,8 +169,9 @@ impl Evidence {
         self.from_other_tools.contains(text) || self.has_leaked_in_stacks(secret)
     }
 
-    /// Whether the app treats the value as a setting, which it does by showing it in an output. That proves nothing if the value may
-    /// have come from another stack, or is known to have leaked.
+    /// Whether the app shows the value in an output, and so treats it as a setting. For example, the output `ApiUrl`
+    /// equals the field `url` of a secret. The output proves nothing if the value may have come from another stack, or
+    /// is known to have leaked.
     fn is_setting_in_output(&self, secret: &Secret, text: &str) -> bool {
         if self.may_be_imported(secret, text) || self.has_leaked_in_stacks(secret) {
             return false;
@@ -172,7 +179,9 @@ impl Evidence {
         self.declared_outputs.contains(text) && may_be_setting(secret, text)
     }
 
-    /// Whether the plaintext may have reached the stack through the output of another stack.
+    /// Whether the plaintext may have reached the stack through the output of another stack. For example, another tool
+    /// has recorded a password in an export, and cdkd has then imported that text. If an earlier scrub has cleaned the
+    /// export, only the reference in the producer's outputs still shows this.
     fn may_be_imported(&self, secret: &Secret, text: &str) -> bool {
         self.from_other_tools.contains(text) || self.references_in_outputs.contains(&secret.token)
     }
@@ -182,8 +191,8 @@ impl Evidence {
         if self.deploy_inputs.contains(text) {
             return true;
         }
-        // An attribute that cdkd keeps in an attribute store (a secret in Secrets Manager) never changes, so its
-        // reference can always take its place.
+        // cdkd keeps the secret attributes of custom resources in Secrets Manager, in an attribute store. Such a value
+        // is never rotated, so its reference can always take its place.
         if is_in_attribute_store(secret) {
             return false;
         }
@@ -198,7 +207,7 @@ impl Evidence {
         let record = match kind {
             Kind::Revision(_) => return self.explained.add_all(&parse_body()),
             Kind::Record(key) => Record::parse(body, key).ok(),
-            // Only other tools have written records in this location.
+            // Only other tools have written records under a key without a region, so this record counts as foreign.
             Kind::OldRecord(_) => None,
             _ => return,
         };
@@ -229,7 +238,7 @@ impl Evidence {
         let Some(record) = record else { return };
         for (_, state) in record.resources() {
             add_chosen_by_aws(&mut self.explained, state);
-            add_fixed_properties(&mut self.explained, state);
+            add_create_only_properties(&mut self.explained, state);
         }
     }
 
@@ -247,7 +256,8 @@ impl Evidence {
             }
         }
 
-        // Each record names the document with its deployed templates.
+        // The deployed templates are in the revision that a record names. Earlier versions of cdkd wrote no revision,
+        // but kept a template for each record.
         let mut template_keys = BTreeSet::new();
         let mut has_revision = false;
         for (key, record) in &records {
@@ -260,13 +270,14 @@ impl Evidence {
             template_keys.insert(template_key);
         }
 
-        let deployed = documents.iter().filter(|(object_key, _)| template_keys.contains(object_key));
-        let deployed: Value =
-            deployed.filter_map(|(_, body)| serde_json::from_slice::<Value>(body).ok()).collect();
-        self.add_input(&deployed);
+        let template_documents =
+            documents.iter().filter(|(object_key, _)| template_keys.contains(object_key));
+        let deployed_templates: Value =
+            template_documents.filter_map(|(_, body)| serde_json::from_slice::<Value>(body).ok()).collect();
+        self.add_deploy_input(&deployed_templates);
 
         // Add what the deploy has computed from these templates.
-        let templates_json = deployed.to_string();
+        let templates_json = deployed_templates.to_string();
         for (key, record) in &records {
             self.add_used_attributes(record, &templates_json);
 
@@ -282,12 +293,14 @@ impl Evidence {
         }
     }
 
-    fn add_input(&mut self, input: &Value) {
+    /// Adds the texts of a value from which a deploy of the same app starts.
+    fn add_deploy_input(&mut self, input: &Value) {
         self.deploy_inputs.add_all(input);
         self.explained.add_all(input);
     }
 
-    /// Adds the attributes of custom resources that the templates use. They cannot be read again, and so must not be masked.
+    /// Adds the attributes of custom resources that the templates use, and all credentials that these resources have
+    /// in plain text. The response of a handler cannot be read again, so these values must not be masked.
     fn add_used_attributes(&mut self, record: &Record, templates_json: &str) {
         for (id, state) in record.resource_states().filter(|(_, state)| schema::is_custom(state.type_name()))
         {
@@ -299,7 +312,7 @@ impl Evidence {
                 let as_list = format!("{},\"{name}", json!(id));
                 let with_dot = format!("{id}.{name}");
                 if templates_json.contains(&as_list) || templates_json.contains(&with_dot) {
-                    self.add_input(&value);
+                    self.add_deploy_input(&value);
                 }
             }
         }
@@ -361,8 +374,9 @@ fn add_chosen_by_handler(texts: &mut KnownTexts, state: &ResourceState) {
     returned.filter(|text| !properties_json.contains(text)).for_each(|text| texts.add(text));
 }
 
-/// Adds the properties whose change would make any tool replace the resource, or generate a new secret.
-fn add_fixed_properties(texts: &mut KnownTexts, state: &ResourceState) {
+/// Adds the properties whose change would make any tool replace the resource or generate a new secret, such as the
+/// `MasterUsername` of a database, or `GenerateSecretString`.
+fn add_create_only_properties(texts: &mut KnownTexts, state: &ResourceState) {
     let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let fixed = schema.create_only.iter().chain(&schema.conditional_create_only).map(PropertyPath::top);
     for name in fixed.chain(facts(state.type_name()).update.generator) {

@@ -56,7 +56,7 @@ impl StoredObject {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     Record(RecordKey),
-    /// A record where version 1 stored it. Its key does not contain the region.
+    /// A record of format version 1, whose key `{prefix}/{stack}/state.json` does not contain the region.
     OldRecord(StackName),
     /// The template of a deploy that failed, or one that an earlier version of cdkd has kept.
     Template(RecordKey),
@@ -96,14 +96,19 @@ impl Kind {
         }
         let folder = rest.strip_suffix("/state.json")?;
         let has_region = folder.contains('/');
-        if has_region { record_key(rest).map(Self::Record) } else { folder.parse().ok().map(Self::OldRecord) }
+        if has_region {
+            parse_record_key(rest).map(Self::Record)
+        } else {
+            folder.parse().ok().map(Self::OldRecord)
+        }
     }
 
-    /// Classifies a key in one of cdkd's top-level folders. `path` follows that folder, as `{prefix}/{stack}/{region}/…`. Everything
-    /// there but a revision is of the `usual_kind`.
+    /// Classifies a key in a top-level folder such as `cdkd-journal`. `path` is the rest of the key, and has the form
+    /// `{prefix}/{stack}/{region}/…`. An object in the subfolder `revisions` is a revision, and any other object is of
+    /// the `usual_kind`.
     fn classify_in_folder(path: &str, prefix: &str, usual_kind: fn(RecordKey) -> Self) -> Option<Self> {
         let rest = strip_folder(path, prefix)?;
-        let stack = record_key(rest)?;
+        let stack = parse_record_key(rest)?;
         let is_revision = rest.split('/').nth(2) == Some("revisions");
         Some(if is_revision { Self::Revision(stack) } else { usual_kind(stack) })
     }
@@ -113,15 +118,18 @@ impl Kind {
         let parts: Vec<&str> = rest.split('/').collect();
         let run = (*parts.first()?).to_owned();
         match parts.as_slice() {
-            // The scrub's own documents are skipped, and so are those that have only names, types and times.
+            // The scrub's own documents are skipped. So are the timeline and the progress, which have only names, types
+            // and times.
             [_, "scrub", ..] | [_, TIMELINE] | [_, _, _, Progress::NAME] => None,
             [_, "templates" | "rewritten", region, template] => {
                 let stack = RecordKey::parse(template.strip_suffix(".json")?, region).ok()?;
                 Some(Self::StackOfRun { run, stack })
             }
+            // For example, `{run}/Api/eu-west-1/plan.json`.
             [_, stack, region, _, ..] => {
                 RecordKey::parse(stack, region).ok().map(|stack| Self::StackOfRun { run, stack })
             }
+            // For example, `{run}/result.json`.
             [_, _] | [_, "adopted" | "deployed" | "drift", _] => Some(Self::Run(run)),
             _ => None,
         }
@@ -157,7 +165,7 @@ fn strip_folder<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
 }
 
 /// Reads the key of a record from `{stack}/{region}/…`.
-fn record_key(rest: &str) -> Option<RecordKey> {
+fn parse_record_key(rest: &str) -> Option<RecordKey> {
     let mut parts = rest.split('/');
     RecordKey::parse(parts.next()?, parts.next()?).ok()
 }
@@ -209,8 +217,9 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Adds a version of an object. Those of one object come one after the other, the newest first, as S3 lists them.
-    /// `home` is the region of the functions, where records of version 1 are.
+    /// Adds a version of an object. The caller has to add the versions of one object one after the other, the newest
+    /// first, as S3 lists them. `home` is the region of cdkd's functions. A `Kind::OldRecord` names no region in its
+    /// key, and counts as being in `home`.
     pub fn add(&mut self, object: StoredObject, prefix: &str, home: &Region) {
         // The objects of a nested stack belong to its root stack, which `root_stack_of` returns.
         let root = match Kind::classify(&object.key, prefix) {
@@ -224,6 +233,7 @@ impl Inventory {
             ) => root_stack_of(&key),
             Some(Kind::OldRecord(stack)) => root_stack_of(&RecordKey::new(stack, home.clone())),
             Some(Kind::StackOfRun { run, stack }) => {
+                // The document is examined with its stack. The run only notes that the stack took part.
                 let root = root_stack_of(&stack);
                 self.runs.entry(run).or_default().stacks.insert(root.clone());
                 root
@@ -270,10 +280,10 @@ impl Inventory {
         changed
     }
 
-    /// Returns the units that have to be examined, and the number of stacks that have not changed since they were clean.
+    /// Returns the units that have to be examined, and the number of stacks that are skipped as unchanged.
     ///
-    /// `clean` has what earlier scrubs have found, by region, and `is_rotated` says whether a secret has a value that they did
-    /// not know.
+    /// `clean` has the stacks that earlier scrubs have found clean, by region. `is_rotated` says whether a secret has
+    /// got a new value since. The old objects of a stack are then searched again, for that new value.
     pub fn into_changed_units(
         self,
         selection: &Selection,
@@ -326,7 +336,8 @@ fn mark_known_objects(
     clean_stack.secrets.clone()
 }
 
-/// The documents of runs are the objects without a version. They never change, so their time tells whether they were examined.
+/// Sets `known` on the documents of runs that an earlier scrub has examined. These documents are the objects without a
+/// version. They never change, so the time of their write tells whether they were examined.
 fn mark_known_documents_of_runs(objects: &mut [StoredObject], clean: &BTreeMap<Region, CleanStacks>) {
     let examined_until = clean.values().map(|in_region| in_region.runs_until).max().unwrap_or_default();
     for object in objects.iter_mut().filter(|object| object.version.is_none()) {

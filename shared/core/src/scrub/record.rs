@@ -100,7 +100,10 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         if let Some(plain) =
             SecretIdentifier::parse(state.type_name(), identifier).and_then(SecretIdentifier::credential)
         {
-            found.push((credential_in(state.type_name(), identifier), Zeroizing::new(plain.to_owned())));
+            found.push((
+                credential_in_identifier(state.type_name(), identifier),
+                Zeroizing::new(plain.to_owned()),
+            ));
         }
 
         // AWS generates some attributes as secrets. Another tool may also have copied them to `observedProperties`.
@@ -134,8 +137,9 @@ fn generated_attribute(type_name: &str, identifier: &str, attribute: &str) -> Se
     Secret { token: MASK.to_owned(), minted: Some(minted), ..Secret::default() }
 }
 
-/// Returns the credential at the end of a resource's identifier. It is the first of the secrets that AWS generates for the type.
-fn credential_in(type_name: &str, identifier: &str) -> Secret {
+/// Describes the credential at the end of a resource's identifier, such as the key in the id of an
+/// `AWS::AppSync::ApiKey`. The credential is named after the first attribute in the type's `minted_secrets`.
+fn credential_in_identifier(type_name: &str, identifier: &str) -> Secret {
     generated_attribute(type_name, identifier, schema::minted_secrets(type_name).first().unwrap_or(&""))
 }
 
@@ -193,8 +197,8 @@ pub fn clean(
         RecordCleaner { cleaner: Cleaner::new(redactor, unreadable_secrets, evidence), in_template };
     let mut cleaned = Map::new();
 
-    // `conceal_all` removes the credential from each physical id that ends with one. The notes only repeat the outputs,
-    // so no finding is reported for them.
+    // A note about a generated secret names its resource, and the id of an `AWS::AppSync::ApiKey` ends with the key.
+    // `conceal_all` removes such credentials. The notes only repeat the outputs, so no finding is reported for them.
     let mut output_notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
     for note in output_notes.values_mut() {
         conceal_all(note, &mut |_, _| {});
@@ -203,6 +207,7 @@ pub fn clean(
     for (name, value) in record {
         let mut value = value.clone();
         record_cleaner.remove_credentials_from_ids(name, &mut value);
+        // The notes in `outputTexts` are renewed together with their outputs, and are stored after this loop.
         if !STRUCTURAL_FIELDS.contains(&name.as_str()) && name != "outputTexts" {
             value = record_cleaner.clean_field(name, &value, &mut output_notes);
         }
@@ -240,11 +245,12 @@ struct RecordCleaner<'w> {
 }
 
 impl RecordCleaner<'_> {
-    /// Some physical ids end with a credential. Removes and reports it wherever such an id occurs in a top-level field.
+    /// Finds the physical ids that end with a credential, at any depth of the top-level field `name`. Replaces each
+    /// credential with its digest, and reports it.
     fn remove_credentials_from_ids(&mut self, name: &str, value: &mut Value) {
         self.within(name, |this| {
             conceal_all(value, &mut |type_name, id| {
-                this.cleaner.report_removed(&credential_in(type_name, id));
+                this.cleaner.report_removed(&credential_in_identifier(type_name, id));
             });
         });
     }
@@ -264,7 +270,7 @@ impl RecordCleaner<'_> {
             }
             ("outputReads" | "cfnOutputReads" | "cfnImports", Value::Array(reads)) => this.clean_reads(reads),
             ("deploy", Value::Object(deploy)) => this.clean_deploy(deploy),
-            _ => this.clean_value(value, None, Field::Other),
+            _ => this.clean_without_template(value, Field::Other),
         })
     }
 
@@ -281,9 +287,11 @@ impl RecordCleaner<'_> {
     }
 
     fn clean_pending_deletes(&mut self, states: &[Value]) -> Value {
+        // A pending delete, such as the old resource of a replacement, is not described by the deployed template.
+        let in_template = None;
         let mut cleaned = Vec::new();
         for (index, state) in states.iter().enumerate() {
-            cleaned.push(self.within(&index.to_string(), |this| this.clean_resource(state, None)));
+            cleaned.push(self.within(&index.to_string(), |this| this.clean_resource(state, in_template)));
         }
         Value::Array(cleaned)
     }
@@ -315,7 +323,7 @@ impl RecordCleaner<'_> {
             for name in ["outputName", "exportName"] {
                 if let Some(text) = read.get_mut(name).filter(|text| text.is_string()) {
                     // `Field::FromAws` gives a mask instead of a reference.
-                    *text = self.clean_value(text, None, Field::FromAws);
+                    *text = self.clean_without_template(text, Field::FromAws);
                 }
             }
             cleaned.push(read);
@@ -328,9 +336,10 @@ impl RecordCleaner<'_> {
         let mut cleaned = Map::new();
         for (name, value) in deploy {
             let value = self.within(name, |this| match (name.as_str(), value) {
+                // These fields have only an id, a digest and addresses, by which cdkd finds other things.
                 ("stackId" | "revision" | "leftOver", _) => value.clone(),
                 ("builtOn", Value::Object(digests)) => this.clean_built_on(digests),
-                _ => this.clean_value(value, None, Field::Other),
+                _ => this.clean_without_template(value, Field::Other),
             });
             cleaned.insert(name.clone(), value);
         }
@@ -345,7 +354,13 @@ impl RecordCleaner<'_> {
         result
     }
 
-    /// Cleans a value that has no notes about its secrets.
+    /// Cleans a value that has no counterpart in the template, by searching it for the known plaintexts.
+    fn clean_without_template(&mut self, value: &Value, field: Field<'_>) -> Value {
+        let in_template = None;
+        self.clean_value(value, in_template, field)
+    }
+
+    /// Cleans a value that has no notes about its secrets. `in_template` shows which secret belongs in which place.
     fn clean_value(&mut self, value: &Value, in_template: Option<&Node>, field: Field<'_>) -> Value {
         let node = match field {
             // What AWS returns has no references.
@@ -400,9 +415,10 @@ impl RecordCleaner<'_> {
         }
         self.clean_attempted_properties(&mut state);
 
-        // An attribute normally gets the reference that the property in the same place has. In two cases it gets only a
-        // mask. A reference in the attributes of a custom resource would be passed on as literal text. And where cdkd
-        // has written the entry, it has already masked what is not visible anyway.
+        // An attribute normally gets the reference that the property in the same place has. For example, the attribute
+        // `Value` of an SSM parameter repeats its property `Value`. In two cases, an attribute gets only a mask:
+        // - The resource is a custom resource. A reference in its attributes would be passed on as literal text.
+        // - cdkd has written the entry, and has then already masked every secret that is not visible anyway.
         let is_written_by_cdkd = value["metadata"]["cdkd"].is_object();
         let only_masks_attributes = schema::is_custom(type_name) || is_written_by_cdkd;
 
@@ -414,13 +430,13 @@ impl RecordCleaner<'_> {
             }
             let cleaned = self.within(name, |this| match (name.as_str(), field_value) {
                 ("attributes", _) if only_masks_attributes => {
-                    this.clean_value(field_value, None, Field::FromAws)
+                    this.clean_without_template(field_value, Field::FromAws)
                 }
                 ("attributes" | "observedProperties", _) => {
                     this.clean_value(field_value, Some(&properties), Field::FromAws)
                 }
                 ("metadata", Value::Object(metadata)) => this.clean_metadata(metadata),
-                _ => this.clean_value(field_value, None, Field::Other),
+                _ => this.clean_without_template(field_value, Field::Other),
             });
             if cleaned != *field_value {
                 store_field(&mut state, name, cleaned);
@@ -448,7 +464,7 @@ impl RecordCleaner<'_> {
     fn clean_attempted_properties(&mut self, state: &mut Map<String, Value>) {
         let Some(metadata) = state.get_mut("metadata") else { return };
         let Some(properties) = metadata.pointer_mut("/cdkd/attempted/properties") else { return };
-        *properties = self.within("attempted", |this| this.clean_value(properties, None, Field::Other));
+        *properties = self.within("attempted", |this| this.clean_without_template(properties, Field::Other));
     }
 
     /// Cleans the metadata of a resource state, except for its member `cdkd`. That has identifiers and tokens, which
@@ -457,14 +473,14 @@ impl RecordCleaner<'_> {
         let mut cleaned = metadata.clone();
         for (name, value) in &mut cleaned {
             if name != "cdkd" {
-                *value = self.within(name, |this| this.clean_value(value, None, Field::Other));
+                *value = self.within(name, |this| this.clean_without_template(value, Field::Other));
             }
         }
         Value::Object(cleaned)
     }
 
-    /// Cleans `builtOn`, which has a digest of each imported value. A short secret could be guessed from its digest, so that is
-    /// replaced by the digest of the reference that the exporting stack's record now has.
+    /// Cleans `builtOn`, which has a digest of each imported value. A short secret could be guessed from its digest. So
+    /// the digest of a plaintext is replaced with the digest of its reference, which the producer now exports.
     fn clean_built_on(&mut self, digests: &Map<String, Value>) -> Value {
         let digest_text = |text: &str| digest(&Value::from(text));
 
@@ -497,8 +513,10 @@ fn store_properties(state: &mut Map<String, Value>, properties: &Node, recorded_
     }
 }
 
-/// Writes a cleaned field into a resource state. A cleaned `metadata` still has the original `cdkd`. So that member
-/// stays as `state` has it, where its notes may have been renewed and its attempted properties cleaned.
+/// Writes a cleaned field into a resource state.
+///
+/// For `metadata`, the member `cdkd` is taken from `state`. `cleaned` still has the original member, whereas
+/// `store_properties` and `clean_attempted_properties` may already have changed the member in `state`.
 fn store_field(state: &mut Map<String, Value>, name: &str, mut cleaned: Value) {
     if name == "metadata"
         && let Some(cdkd) = state.get(name).and_then(|metadata| metadata.get("cdkd"))
