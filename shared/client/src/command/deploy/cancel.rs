@@ -1,7 +1,11 @@
 //! `cancel` ends a deploy or destroy that is in progress.
 //!
-//! A deploy that has begun is asked to roll back its unfinished stacks. A destroy, or a deploy that has not locked its stacks yet, is
-//! simply stopped. The command waits for the end, and then offers to roll back the stacks that had already finished.
+//! A deploy that has begun is asked to roll back its unfinished stacks. A destroy, or a deploy that has not locked its
+//! stacks yet, is simply stopped. The command waits for the end, and then offers to roll back the stacks that had
+//! already finished.
+//!
+//! The *target* is the argument of the command, which names a run or one of its stacks. The *way back* is the command
+//! that undoes the finished stacks: a rollback, or a destroy if the deploy has created them.
 
 use cdkd_client::{Client, Error, Execution, Machine, Result};
 use cdkd_core::error::Cause;
@@ -45,7 +49,8 @@ struct ActiveRun {
     has_begun: bool,
 }
 
-/// How the user's target matches a run, from the best match to the weakest.
+/// How the user's target matches a run, from the best match to the weakest. So if one deploy of `Api` is at work and
+/// another waits in line, `cancel Api` chooses the first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TargetMatch {
     ArnOrRunId,
@@ -131,7 +136,8 @@ impl Cancel {
         Box::pin(report_result(&client, &run, ended, config, terminal)).await
     }
 
-    /// Resolves the target to a stack name. That may synthesize the app, so it is skipped if there is no run, or if the target names one.
+    /// Resolves a target such as `Dev/Api` to the stack's name in AWS. That may synthesize the app, which is slow. So
+    /// this returns `None` at once if no run is in progress, or if the target is the id or the ARN of a run.
     async fn target_as_stack(&self, runs: &[ActiveRun], deployed: Deployed<'_>) -> Result<Option<String>> {
         let Some(target) = &self.target else { return Ok(None) };
         if runs.is_empty() || runs.iter().any(|run| run.is_called(target)) {
@@ -141,18 +147,18 @@ impl Cancel {
         Ok(Some(stack))
     }
 
-    /// Returns the error for a target that is not running. The hint suggests a rollback only with the stack's name, because a plain
-    /// rollback might undo the deploy of another stack.
+    /// Returns the error for a target that is not running. The hint suggests a rollback only if the target is a
+    /// deployed stack. A rollback without a stack's name might undo the deploy of another stack.
     async fn nothing_in_progress(&self, deployed: Deployed<'_>) -> Error {
         let mut hint = format!("{} lists the newest runs", NextCommand::runs());
         let Some(target) = &self.target else {
             return Error::with_code(Code::InvalidInput, "no deploy or destroy is in progress").hint(hint);
         };
 
-        if let Ok(key) = deployed
-            .client
-            .find_stack(&target.replace('/', "-"), deployed.config.region_on_command_line())
-            .await
+        // By default, the stack with the construct path `Dev/Api` has the name `Dev-Api`.
+        let stack_name = target.replace('/', "-");
+        if let Ok(key) =
+            deployed.client.find_stack(&stack_name, deployed.config.region_on_command_line()).await
         {
             hint = format!(
                 "{hint}, and {} undoes the last deploy of {}",
@@ -165,10 +171,11 @@ impl Cancel {
     }
 }
 
+/// Ends a run. `Client::cancel` writes a marker to S3, which makes a deploy roll back. `Client::stop` aborts the
+/// execution in Step Functions, without a rollback.
 async fn cancel_or_stop(client: &Client, run: &ActiveRun) -> Result<()> {
     let execution_arn = &run.execution.arn;
-    // `cancel` writes a marker to S3 for which the deploy looks, and `stop` aborts the execution. A deploy that has not begun gets
-    // both, and an error of `cancel` is then ignored.
+    // A deploy that has not begun gets the marker, and is stopped as well. So it ends even if the marker fails.
     if run.execution.machine == Machine::Deploy {
         let cancelled = client.cancel(execution_arn).await;
         if run.has_begun {
@@ -242,7 +249,8 @@ async fn read_active_run(client: &Client, execution: Execution) -> Result<Option
     Ok(Some(ActiveRun { execution, stacks, started_by, has_begun }))
 }
 
-/// Finds the running deploy or destroy that the user means. `stack` is the target resolved to a stack name, if it is one.
+/// Finds the running deploy or destroy that the user means. `stack` is the target resolved to a stack name, if it is
+/// one.
 fn choose(mut runs: Vec<ActiveRun>, target: Option<&str>, stack: Option<&str>) -> Result<Option<ActiveRun>> {
     if let Some(target) = target {
         let best_match = runs.iter().filter_map(|run| run.match_with(target, stack)).min();
@@ -264,22 +272,24 @@ fn choose(mut runs: Vec<ActiveRun>, target: Option<&str>, stack: Option<&str>) -
     Ok(runs.pop())
 }
 
-/// Returns how to undo the stacks that had finished before a deploy was cancelled: by a rollback, or by a destroy if the deploy has
-/// created all of them.
+/// Returns how to undo the stacks that had finished before a deploy was cancelled: by a rollback, or by a destroy if
+/// the deploy has created all of them.
 async fn way_back(client: &Client, run: &ActiveRun, ended: &Ended) -> Option<WayBack> {
     let detail = ended.error.as_ref().and_then(|error| error.details.get(WayBack::DETAIL));
     if let Some(way_back) = detail.and_then(|detail| serde_json::from_value(detail.clone()).ok()) {
         return Some(show::way_back_with_short_run_id(way_back));
     }
 
-    // A deploy that has succeeded has no error, so the history has to tell whether it was the first deploy of its stacks.
+    // A deploy that has succeeded has no error, so the history has to tell whether it was the first deploy of its
+    // stacks.
     if ended.error.is_none()
         && let Ok(Some(way_back)) = client.way_back_from(run.execution.name()).await
     {
         return Some(show::way_back_with_short_run_id(way_back));
     }
 
-    // An earlier version of cdkd writes no such detail, and the caller may not be allowed to read the history.
+    // Both sources may be missing: an earlier version of cdkd puts no way back into the error, and the caller may not
+    // be allowed to read the history. The finished stacks are then taken from the result.
     let stacks = cancellation::stacks_to_roll_back(ended.view.stacks.iter().map(|stack| &stack.summary));
     (!stacks.is_empty()).then(|| WayBack::Rollback {
         stacks: stacks.into_iter().collect(),
@@ -299,14 +309,14 @@ async fn report_result(
     let is_deploy = run.execution.machine == Machine::Deploy;
     let way_back = if is_deploy { way_back(client, run, &ended).await } else { None };
     if !config.json && !summaries.is_empty() {
-        terminal.print(show::result(&ended, false, terminal).trim_end());
+        terminal.print(show::result(&ended, config.json, terminal).trim_end());
     }
 
     // A run may have begun just before it was stopped.
     let folder = folder_of(&run.execution.arn);
     let selected = stacks_of_run(client, &folder).await?.unwrap_or_default();
     let has_begun = run.has_begun || has_begun(client, &folder, &selected).await?;
-    let is_left_half_way = summaries.iter().any(|summary| summary.outcome == Outcome::Failed);
+    let has_failed_stack = summaries.iter().any(|summary| summary.outcome == Outcome::Failed);
 
     let verdict = match &ended.error {
         None => "The run had already ended, so it was not cancelled.",
@@ -317,11 +327,11 @@ async fn report_result(
         }
         // The deploy was not rolled back cleanly: a stack has failed, or the execution was stopped after it had
         // begun. `ABORTED` is the status that Step Functions gives a stopped execution.
-        Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
+        Some(error) if has_failed_stack || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "Cancelled.",
     };
-    let hint = hint_with_extra_facts(&ended, way_back.as_ref());
-    let command = match &way_back {
+    let hint = hint_instead_of_command(&ended, way_back.as_ref());
+    let rollback_command = match &way_back {
         Some(rollback @ WayBack::Rollback { .. }) => Some(rollback.command().line()),
         _ => None,
     };
@@ -329,7 +339,7 @@ async fn report_result(
     if config.json {
         let Execution { arn, .. } = &run.execution;
         let is_cancelled = ended.error.is_some();
-        let mut result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": summaries, "rollback": command });
+        let mut result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": summaries, "rollback": rollback_command });
         if let Some(hint) = hint {
             result["hint"] = json!(hint);
         }
@@ -337,7 +347,7 @@ async fn report_result(
         return Ok(());
     }
 
-    let offers_rollback = hint.is_none() && command.is_some();
+    let offers_rollback = hint.is_none() && rollback_command.is_some();
     let outcomes = if is_deploy { outcomes_in_words(&summaries, offers_rollback) } else { String::new() };
     terminal.print(&terminal.fit_result(&format!("{verdict}{outcomes}")));
     if let Some(hint) = hint {
@@ -345,7 +355,7 @@ async fn report_result(
         return Ok(());
     }
 
-    let (Some(command), Some(WayBack::Rollback { stacks, before })) = (command, way_back) else {
+    let (Some(command), Some(WayBack::Rollback { stacks, before })) = (rollback_command, way_back) else {
         return Ok(());
     };
     terminal.print(&terminal.with_account_flags(&command));
@@ -356,10 +366,11 @@ async fn report_result(
     Ok(())
 }
 
-/// Returns a hint only if it says more than the rollback command: an earlier deploy did not finish and some of its
-/// changes are still live (`incompleteRun`), or there is no earlier deploy to return to. The hint is then printed
-/// instead of the command.
-fn hint_with_extra_facts(ended: &Ended, way_back: Option<&WayBack>) -> Option<String> {
+/// Returns the hint that is printed if the rollback command alone would not be enough. There are two cases:
+///
+/// - The deploy has created its stacks, so there is no earlier deploy to return to, and the way back is a destroy.
+/// - An earlier deploy did not finish, and some of its changes are still live. The error then has `incompleteRun`.
+fn hint_instead_of_command(ended: &Ended, way_back: Option<&WayBack>) -> Option<String> {
     let needs_destroy = matches!(way_back, Some(WayBack::Destroy { .. }));
     match &ended.error {
         Some(error) if needs_destroy || error.details.contains_key("incompleteRun") => error.hint.clone(),

@@ -1,12 +1,16 @@
 //! `destroy` deletes stacks by starting the state machine `cdkd-destroy`.
 //!
-//! The command finds the stacks, lists what will be deleted and which other stacks depend on them, asks, and starts the *run* (the
-//! execution). Stacks in several regions may need several runs, each described by a copy of [`Destroy`]. A *consumer* is a stack that
-//! imports an export of a destroyed stack, and blocks the destroy. A *reader* uses `Fn::GetStackOutput`, and only causes a warning.
+//! The command finds the stacks, lists what will be deleted and which other stacks depend on them, asks, and starts the
+//! *run* (the execution). If a stack's name is deployed in several regions, each region gets a run of its own. Each run
+//! is a copy of [`Destroy`] with the stacks and the region of that run.
 //!
-//! The user is asked in one of two ways. Usually `confirm` lists the resources from the state records. If the installation's parameter
-//! `SavedPlanStacks` covers a stack, a person has to confirm the saved plan of a dry run instead, in `ask_to_confirm_plan`. That happens
-//! before the run (`confirm_plan_before_run`), or after the run was refused for lack of a plan (`confirm_plan_after_refusal`).
+//! A *consumer* is a stack that imports an export of a destroyed stack, and blocks the destroy. A *reader* uses
+//! `Fn::GetStackOutput`, and only causes a warning.
+//!
+//! The user is asked in one of two ways. Usually `confirm` lists the resources from the state records. If the
+//! installation's parameter `SavedPlanStacks` covers a stack, a person has to confirm the saved plan of a dry run
+//! instead, in `ask_to_confirm_plan`. That happens before the run (`confirm_plan_before_run`), or after the run was
+//! refused for lack of a plan (`confirm_plan_after_refusal`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
@@ -45,8 +49,9 @@ use crate::screen::{print, show};
 /// How many stateless resources of a stack are listed before the question.
 const MAX_LISTED_RESOURCES: usize = 20;
 
-/// A name that no resource can have. A destroy with a list in `allowDataLoss` refuses the loss of all resources that
-/// are not in it. So a list with only this name refuses every loss, also in an earlier installation.
+/// A name that no resource can have, for `allowDataLoss`. If that list is empty, a destroy may delete any data. If it
+/// has entries, the destroy may delete only the data of these resources. So a list with only this name refuses every
+/// loss of data, and an older installation understands it too.
 const NO_RESOURCE: &str = "(none)";
 
 #[derive(Args, Clone)]
@@ -87,7 +92,7 @@ pub struct Destroy {
     /// The region of the stacks of one run, if they have one in common.
     #[arg(skip)]
     region: Option<String>,
-    // Set when `--yes` is given and an argument may have found the wrong stack.
+    // Whether the run must not delete data, because `warn_if_stack_may_be_wrong` has doubts and `--yes` is given.
     #[arg(skip)]
     refuses_data_loss: bool,
 }
@@ -97,8 +102,8 @@ impl Destroy {
         let client = connect(config, terminal).await?;
         let waits_for_queued_deploys =
             self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
-        // A destroy that waits in line runs after the queued deploys, so it also covers stacks that those will
-        // create.
+        // For example, a pull request is closed while the first deploy of its preview stack is still queued. The
+        // stack has no record yet, but it will exist when the turn of this destroy comes.
         let stacks_to_search =
             if waits_for_queued_deploys { StacksToSearch::AlsoAwaited } else { StacksToSearch::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
@@ -139,11 +144,12 @@ impl Destroy {
             }
             return Ok(());
         }
+        // A saved plan covers one run. With several runs, a run asks for its plan only after it was refused.
         if let [(run, resources)] = runs.as_slice()
             && let Some(plan_id) = Box::pin(run.confirm_plan_before_run(&client, terminal)).await?
         {
             let confirmed = Self { plan: Some(plan_id), ..run.clone() };
-            return Box::pin(confirmed.destroy(&client, resources, config, terminal)).await;
+            return Box::pin(confirmed.run_and_report(&client, resources, config, terminal)).await;
         }
 
         if self.yes {
@@ -156,12 +162,12 @@ impl Destroy {
         }
 
         for (run, resources) in &runs {
-            // `StackNotFound` stays an error for names that the user has typed and that were passed on unchanged. But
-            // a stack that cdkdctl has selected itself may be missing by now: it had only the lock of a stopped run,
-            // or the queued deploy that should create it never did.
-            let may_skip_missing_stacks = are_found_in_app || run.stacks != self.stacks;
-            match Box::pin(run.destroy(&client, resources, config, terminal)).await {
-                Err(error) if error.is(Code::StackNotFound) && may_skip_missing_stacks => {
+            // A stack that cdkdctl has selected, for example by a pattern, may be missing by now. Perhaps it had only
+            // the lock of a stopped run, or its queued first deploy has never created it. That is no error. But a name
+            // that was passed on as the user has typed it may be a typo, so `StackNotFound` is then reported.
+            let are_selected_by_cdkdctl = are_found_in_app || run.stacks != self.stacks;
+            match Box::pin(run.run_and_report(&client, resources, config, terminal)).await {
+                Err(error) if error.is(Code::StackNotFound) && are_selected_by_cdkdctl => {
                     run.destroy_existing_stacks(&client, resources, config, terminal).await?;
                 }
                 ended => ended?,
@@ -194,12 +200,14 @@ impl Destroy {
             print_nothing_to_destroy(config, terminal);
             return Ok(());
         }
-        Box::pin(remaining_destroy.destroy(client, resources, config, terminal)).await
+        Box::pin(remaining_destroy.run_and_report(client, resources, config, terminal)).await
     }
 
-    /// Returns this destroy with logical ids instead of construct paths in `--retain`, and the deployed resources.
-    /// The resources are read only to resolve such paths or to show their names in the progress. Otherwise the list
-    /// is empty.
+    /// Replaces the construct paths in `--retain`, such as `Api/Table`, by logical ids. Returns the changed destroy
+    /// together with the deployed resources.
+    ///
+    /// The resources are needed only for such paths, and for the names in the progress. If neither needs them, they are
+    /// not read, and the list is empty.
     async fn with_resources(
         mut self,
         client: &Client,
@@ -275,7 +283,7 @@ impl Destroy {
 
     /// Starts the run, follows it, and prints its result. If the installation refuses it for lack of a saved plan,
     /// this gets a plan confirmed and starts a second run.
-    async fn destroy(
+    async fn run_and_report(
         &self,
         client: &Client,
         resources: &[DeployedResource],
@@ -313,8 +321,7 @@ impl Destroy {
 
         let planned = self.plan_for_question(client, terminal).await?;
         let Some(notice) = saved_plans::reason(&planned) else { return Ok(None) };
-        // The reason may be a notice of the run. That ends with the advice to add `--plan`, which does not apply when
-        // the user is asked here.
+        // The text may end with the advice to add `--plan`. The user is asked right here, so that advice is cut off.
         let reason = notice.split(": add `--plan").next().unwrap_or_default();
         self.ask_to_confirm_plan(&planned, Error::with_code(Code::RefusedByRule, reason), terminal).map(Some)
     }
@@ -337,13 +344,16 @@ impl Destroy {
         follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()
     }
 
-    /// Shows the saved plan of a destroy, and returns its id if the user confirms it. `refusal` says why a plan is
-    /// needed. It is returned as the error if the dry run has no plan to show, or has not saved it.
+    /// Shows the saved plan of a destroy, and returns its id if the user confirms it.
+    ///
+    /// `refusal` says why a plan is needed. It becomes the error if the dry run has no plan to show, or has not saved
+    /// the plan. If nobody can be asked, as in CI, the error has the command that executes the plan.
     fn ask_to_confirm_plan(&self, planned: &Ended, refusal: Error, terminal: &Terminal) -> Result<String> {
         if planned.destroy_text(terminal).is_none() {
             return Err(refusal);
         }
         terminal.announce_plan(&planned.plan_to_approve(terminal));
+        // No confirmation helps if the destroy would be refused anyway, for example because of a consumer.
         if let Some(other_refusal) = planned.view.destroy.refusals.first() {
             return Err(other_refusal.clone().into());
         }
@@ -370,7 +380,8 @@ impl Destroy {
         command.without_question()
     }
 
-    /// Adds the flags without which a command would delete what was meant to stay.
+    /// Adds `--retain` and `--retain-all` to a command in a hint, so that it does not delete what the user has
+    /// retained.
     fn with_retain_flags(&self, mut command: NextCommand) -> NextCommand {
         for id in &self.retain {
             command = command.retaining(id);
@@ -378,7 +389,8 @@ impl Destroy {
         if self.retain_all { command.retaining_all() } else { command }
     }
 
-    /// Returns the named stacks that cdkd has a state record for. As in the run, missing stacks are an error only if all are missing.
+    /// Returns the named stacks that cdkd has a state record for. As in the run, a missing stack causes only a note,
+    /// unless all stacks are missing. A nested stack is an error.
     async fn deployed_keys(&self, client: &Client, terminal: &Terminal) -> Result<Vec<RecordKey>> {
         let mut keys = Vec::new();
         let mut not_found_errors = Vec::new();
@@ -449,7 +461,8 @@ impl Destroy {
         Error::with_code(Code::StackHasActiveImportsError, message).hint(hint)
     }
 
-    /// The run's hint names only direct consumers. Replaces that hint if further stacks import from those consumers.
+    /// Extends the hint of an error about consumers. For example, `Web` imports from `Api`, which imports from `Data`.
+    /// The run that refuses to destroy `Data` names only `Api`, but `Web` has to be destroyed too.
     async fn with_indirect_consumers(&self, client: &Client, error: Error) -> Error {
         let consumers = error.details.get("consumers").map(consumers_in).unwrap_or_default();
         match Blockers::find(client, &consumers).await {
@@ -472,8 +485,8 @@ impl Destroy {
         let names: Vec<&str> = further_stacks.chain(self.stacks.iter().map(String::as_str)).collect();
         let mut region = self.region.as_deref();
         for key in &blockers.stacks {
-            // Without a region, `find_stack` fails if the name is deployed in several. The command then needs
-            // `--region`.
+            // Without a region, `find_stack` fails if the name is deployed in several regions. The command in the
+            // hint would fail in the same way, so it gets `--region`.
             if region.is_none() && client.find_stack(key.stack.as_str(), None).await.is_err() {
                 region = Some(key.region.as_str());
             }
@@ -484,7 +497,8 @@ impl Destroy {
         )
     }
 
-    /// Returns lines about the `Deny` statements that are deleted with a stack, while the resources that they restrict stay.
+    /// Returns lines about the `Deny` statements that are deleted with a stack, while the resources that they restrict
+    /// stay. For example, a bucket is retained, but its policy that denies requests without TLS is deleted.
     fn lifted_denials(&self, key: &RecordKey, resources: &[DeployedResource]) -> Vec<String> {
         // The destroy is planned locally, from a record that is rebuilt from the resources. The permissions that this
         // plan widens are the lifted denials.
@@ -548,7 +562,7 @@ impl Destroy {
         if self.retain_all {
             return true;
         }
-        // Such a resource was replaced or removed by an earlier deploy, and only waits for the next run to delete it.
+        // An earlier deploy has replaced or removed this resource, and has left it for the next run to delete.
         if resource.is_pending_delete {
             return false;
         }
@@ -566,8 +580,8 @@ impl Destroy {
         false
     }
 
-    /// Describes what is deleted with a stack, and who imports from it. Also returns the consumers that are not among the
-    /// stacks that are `destroyed_together`.
+    /// Describes what is deleted with a stack, and who imports from it. Also returns the consumers that are not among
+    /// the stacks that are `destroyed_together`.
     async fn describe(
         &self,
         client: &Client,
@@ -604,10 +618,11 @@ impl Destroy {
     }
 }
 
-/// Warns if an argument may have found the wrong stack, which nobody would notice with `--yes`. Returns whether it has warned.
+/// Warns if an argument may have found the wrong stack, which nobody would notice with `--yes`. Returns whether it has
+/// warned.
 async fn warn_if_stack_may_be_wrong(existing: &Existing, deployed: Deployed<'_>) -> bool {
-    // Only `Guessed` is doubtful. It means that the app failed to synthesize or differs from the deployed one, so the
-    // arguments were taken as names in AWS, although the app might mean other stacks by them.
+    // `Guessed` means that the app could not resolve the arguments, so they were taken as names in AWS. For example,
+    // `destroy Api` then finds the stack `Api`, although the user means the preview `Api-pr7`, whose path is `Api`.
     if !matches!(existing, Existing::Guessed(_)) {
         return false;
     }
@@ -621,7 +636,8 @@ async fn warn_if_stack_may_be_wrong(existing: &Existing, deployed: Deployed<'_>)
     true
 }
 
-/// Checks the selected stacks that cdkd does not have. Fails if CloudFormation has one of them, because `cdk destroy` would delete it.
+/// Checks the selected stacks that cdkd does not have. Fails if CloudFormation has such a stack. `cdk destroy` would
+/// delete that stack, so a success without deleting it would mislead the user.
 async fn check_not_in_cloudformation(
     client: &Client,
     missing: &[RecordKey],
@@ -745,7 +761,8 @@ async fn warn_of_readers(client: &Client, runs: &[&Destroy], terminal: &Terminal
     }
 }
 
-/// Returns the `Fn::GetStackOutput` references between all stacks. They never block a destroy, so a failure to load them is only a note.
+/// Returns the `Fn::GetStackOutput` references between all stacks. They never block a destroy, so a failure to load
+/// them is only a note.
 async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
     let reads = OutputReads::load(client).await.inspect_err(|error| {
         terminal.note(&format!(
@@ -757,7 +774,7 @@ async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
     reads.unwrap_or_default()
 }
 
-/// Returns a sentence for each stack that reads from a destroyed one and stays. Those in `destroyed_together` do not stay.
+/// Returns a sentence for each stack that reads an output of the stack `key`, unless the reader is destroyed too.
 fn remaining_readers(reads: &OutputReads, key: &RecordKey, destroyed_together: &[RecordKey]) -> Vec<String> {
     let mut output_count_by_reader: BTreeMap<RecordKey, usize> = BTreeMap::new();
     for (reader, _) in reads.for_producer(key) {
@@ -789,7 +806,7 @@ fn has_data(resource: &DeployedResource) -> bool {
     holds_data(resource.state.type_name()) || is_emptying_companion(&resource.state)
 }
 
-/// The consumers of some stacks, their consumers, and so on.
+/// The stacks that block a destroy: the consumers of the destroyed stacks, the consumers of those consumers, and so on.
 #[derive(Default)]
 struct Blockers {
     stacks: BTreeSet<RecordKey>,

@@ -1,6 +1,10 @@
 //! Warns before a deploy that includes stacks which `cdk deploy` with the same arguments would not deploy.
 //!
-//! For example, cdkd adds the *producer* of an export that a selected stack imports, if that export does not exist yet.
+//! There are two kinds of extra stacks:
+//!
+//! - Some are certain, and follow from the assembly. For example, `deploy '*'` also selects the stacks in stages.
+//! - A *producer* may be added by the run. For example, `Api` imports an export of the unselected stack `Data`. If that
+//!   export is not deployed yet, the run deploys `Data` too.
 
 use cdkd_core::assembly::manifests::tree::Assembly;
 use cdkd_core::assembly::stacks::bundling::{Documents, stacks_to_deploy, with_dependencies};
@@ -15,8 +19,8 @@ use crate::screen::terminal::Terminal;
 /// How many stacks a warning names.
 const MAX_NAMED_STACKS: usize = 10;
 
-/// Prints the warnings. Returns whether the run may add a producer because its export is missing. The caller then
-/// refuses data loss unless a person is asked, because nobody has requested a deploy of that stack.
+/// Prints the warnings. Returns whether the run may add a producer. Nobody has requested a deploy of the producer, so
+/// the caller then refuses data loss unless a person is asked.
 ///
 /// Errors in the request or the assembly are ignored here, because the run reports them.
 pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) -> bool {
@@ -31,19 +35,19 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
             terminal.warn(&format!(
                 "this also deploys {}, which `cdk deploy` would not deploy; to deploy only certain stacks, name \
                  them and add `--exclusively`",
-                names(assembly, &extra)
+                abridged_paths(assembly, &extra)
             ));
         }
 
-        let may_add_stacks = deployed_by_cdkd.len() < assembly.stacks.len()
-            && !arguments.exclusively
-            && !request.has_other_accounts();
-        if may_add_stacks { expected_exports(selected.clone(), documents) } else { Vec::new() }
+        let has_unselected_stacks = deployed_by_cdkd.len() < assembly.stacks.len();
+        let may_add_stacks = has_unselected_stacks && !arguments.exclusively && !request.has_other_accounts();
+        if may_add_stacks { exports_of_unselected_stacks(selected.clone(), documents) } else { Vec::new() }
     };
 
+    let imported_exports = app.inspect(request.zip(), warn_and_find_exports).unwrap_or_default();
+
     let mut may_add_producer = false;
-    for AppExport { producer, name } in app.inspect(request.zip(), warn_and_find_exports).unwrap_or_default()
-    {
+    for AppExport { producer, name } in imported_exports {
         // The record of the producer may be missing or unreadable. In both cases, the export counts as missing.
         let is_exported =
             request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some());
@@ -58,8 +62,10 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
     may_add_producer
 }
 
-/// Returns the stacks that `cdk deploy` would deploy. A stack that the user has named by its name in AWS counts too.
-/// CDK would not find it, but the user expects it, so it needs no warning.
+/// Returns the stacks that `cdk deploy` would deploy.
+///
+/// A stack also counts if the user has given its name in AWS, such as `Dev-Api` for `Dev/Api`. CDK would not find the
+/// stack by that name. But the user has asked for it, so it needs no warning.
 fn selected_by_cdk(assembly: &Assembly, stack_names: &[String], arguments: &StackSelection) -> Indices {
     let named = if stack_names.is_empty() {
         let top_level = patterns::top_level(assembly);
@@ -72,7 +78,7 @@ fn selected_by_cdk(assembly: &Assembly, stack_names: &[String], arguments: &Stac
 }
 
 /// Returns the exports that the selected stacks import from stacks of the app that are not selected.
-fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec<AppExport> {
+fn exports_of_unselected_stacks(request: assembly::Request, documents: Documents<'_>) -> Vec<AppExport> {
     AssemblyReader::read(request, documents)
         .into_iter()
         .flat_map(|selection| selection.expected_exports)
@@ -80,7 +86,7 @@ fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec
 }
 
 /// Lists the construct paths of the first few stacks, for a warning.
-fn names(assembly: &Assembly, stacks: &Indices) -> String {
+fn abridged_paths(assembly: &Assembly, stacks: &Indices) -> String {
     let paths: Vec<&str> = patterns::stacks_at(assembly, stacks)
         .take(MAX_NAMED_STACKS)
         .map(|stack| stack.artifact.display_name.as_str())

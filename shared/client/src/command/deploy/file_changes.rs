@@ -1,7 +1,7 @@
 //! Tells `watch` when the files of its app have changed.
 //!
-//! A background thread waits for file system events, and then takes a [`Snapshot`] with the checksums of all watched files. Events only say
-//! when to look. The comparison of snapshots decides whether there is something to deploy.
+//! A background thread waits for file system events, and then takes a [`Snapshot`] with the checksums of all watched
+//! files. Events only say when to look. The comparison of snapshots decides whether there is something to deploy.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -16,12 +16,13 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use crate::app::settings::unusable;
 use crate::deploy::watched_files::{Snapshot, WatchedFiles};
 
-/// How long the files have to stay unchanged before a snapshot is sent, because an editor may save several files at once.
+/// How long the files have to stay unchanged before a snapshot is sent, because an editor may save several files at
+/// once.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
 /// The receiving end of the background thread.
 pub struct FileChanges {
-    app: PathBuf,
+    app_folder: PathBuf,
     snapshots: UnboundedReceiver<Result<Snapshot>>,
     /// The files as they were when the last deploy began.
     at_last_deploy: Snapshot,
@@ -31,7 +32,8 @@ pub struct FileChanges {
 
 impl FileChanges {
     pub fn watch(files: WatchedFiles) -> Self {
-        let app = files.app_folder.clone();
+        let app_folder = files.app_folder.clone();
+        // `snapshot` takes the checksums of unchanged files from an earlier snapshot. There is none yet.
         let initial_snapshot = files.snapshot(&Snapshot::default());
 
         let (sender, snapshots) = unbounded_channel();
@@ -41,7 +43,7 @@ impl FileChanges {
                 let _may_have_ended = sender.send(Err(error));
             }
         });
-        Self { app, snapshots, at_last_deploy: initial_snapshot, was_for_undone_edit: false }
+        Self { app_folder, snapshots, at_last_deploy: initial_snapshot, was_for_undone_edit: false }
     }
 
     /// Returns the number of watched files.
@@ -49,9 +51,11 @@ impl FileChanges {
         self.at_last_deploy.files.len()
     }
 
-    /// Waits until there is something to deploy, and returns a file that has changed. The last deploy has ended at `idle_since`.
+    /// Waits until there is something to deploy, and returns a file that has changed. The last deploy has ended at
+    /// `idle_since`.
     pub async fn next(&mut self, idle_since: SystemTime) -> Result<String> {
         loop {
+            // This waits for a snapshot, and also takes all that have arrived during the last deploy.
             let mut received = Vec::new();
             self.snapshots.recv_many(&mut received, usize::MAX).await;
             let mut intermediate: Vec<Snapshot> = received.into_iter().collect::<Result<_>>()?;
@@ -59,10 +63,13 @@ impl FileChanges {
                 Error::with_code(Code::InternalError, "`watch` has stopped receiving file changes")
             })?;
 
-            // A file may have been edited during the last deploy and then restored. The synthesis may have read the
-            // edit, so that causes a deploy too. If it happens twice in a row, the synthesis itself is taken to make
-            // the edit, and the second time is ignored, because `watch` would otherwise never stop deploying.
             let changed = changed_file(&self.at_last_deploy, &latest, idle_since);
+
+            // For example, the user edits a file during a deploy, and undoes the edit before the deploy ends. The
+            // synthesis may have read the edit, so another deploy is needed although the files look unchanged.
+            //
+            // But a build script may edit and restore a file in each synthesis, and `watch` would then never stop
+            // deploying. So an undone edit does not start two deploys in a row.
             let undone_edit = if self.was_for_undone_edit {
                 None
             } else {
@@ -70,7 +77,7 @@ impl FileChanges {
             };
 
             if let Some(file) = changed.or(undone_edit) {
-                let name = file.strip_prefix(&self.app).unwrap_or(file).display().to_string();
+                let name = file.strip_prefix(&self.app_folder).unwrap_or(file).display().to_string();
                 self.was_for_undone_edit = changed.is_none();
                 self.at_last_deploy = latest;
                 return Ok(name);
@@ -79,8 +86,10 @@ impl FileChanges {
     }
 }
 
-/// Returns a file that was added, changed or removed. A file that was saved with the same content counts only if that
-/// happened after the deploy had ended (`idle_since`). During a deploy, the synthesis itself may rewrite files.
+/// Returns a file that was added, changed or removed.
+///
+/// A file that was saved with the same content counts too, but only if it was saved after the last deploy had ended
+/// (`idle_since`). During a deploy, the synthesis itself may rewrite files, as `tsc` does.
 fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: SystemTime) -> Option<&'s Path> {
     for path in before.files.keys().chain(after.files.keys()) {
         let is_changed = match (before.files.get(path), after.files.get(path)) {
@@ -88,6 +97,7 @@ fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: Syste
                 let was_saved_since_deploy = old != new && new.modified > Some(idle_since);
                 old.size_and_checksum() != new.size_and_checksum() || was_saved_since_deploy
             }
+            // The file was added or removed.
             _ => true,
         };
         if is_changed {
@@ -97,7 +107,7 @@ fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: Syste
     None
 }
 
-/// Returns a file whose content was different in one of the intermediate snapshots.
+/// Returns a file whose content in one of the `intermediate` snapshots differs from its content `before`.
 fn temporarily_edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) -> Option<&'s Path> {
     for snapshot in intermediate {
         for (path, state) in &snapshot.files {
@@ -110,7 +120,8 @@ fn temporarily_edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) 
     None
 }
 
-/// Sends a snapshot whenever the files have changed and then stayed the same for a moment.
+/// Sends a snapshot whenever the files have changed and then stayed the same for `SETTLE_TIME`. This is the body of the
+/// background thread.
 fn send_snapshots(
     files: &WatchedFiles,
     mut last_sent: Snapshot,
@@ -119,7 +130,8 @@ fn send_snapshots(
     let mut last_seen = last_sent.clone();
 
     while !sender.is_closed() {
-        // Folders come and go, so each round subscribes again. The next snapshot catches any change between two subscriptions.
+        // The user may have added a folder, so each round subscribes again. A change between two subscriptions causes
+        // no event, but the snapshot below finds it. The subscription lasts until `_watcher` is dropped.
         let (_watcher, events) = subscribe(&last_seen).map_err(|error| {
             unusable(&files.app_folder, &error)
                 .hint("leave large folders out with `watch.exclude` in `cdk.json`")
@@ -137,12 +149,16 @@ fn send_snapshots(
             let _may_have_ended = sender.send(Ok(current));
         }
 
-        // Blocks until the next event that is not a mere read.
-        let _first_write =
-            events.iter().find(|event| !event.as_ref().is_ok_and(|event| event.kind.is_access()));
+        // This blocks until something is written. Reads are skipped, because the synthesis and the snapshots read
+        // files.
+        let _first_write = events.iter().find(|event| !is_read(event));
         last_seen = files.snapshot(&last_seen);
     }
     Ok(())
+}
+
+fn is_read(event: &notify::Result<Event>) -> bool {
+    event.as_ref().is_ok_and(|event| event.kind.is_access())
 }
 
 /// Subscribes to each folder by itself. A recursive subscription would also go through `node_modules`.

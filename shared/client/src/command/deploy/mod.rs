@@ -1,8 +1,10 @@
 //! The commands of the group "Deploy" in `--help`. This file has `deploy` and `publish-assets`.
 //!
-//! A deploy synthesizes the app and builds the input of a *run*, which is an execution of the state machine `cdkd-deploy` (`request`). It
-//! gets the run approved and started (`approve`), and prints the result. Finding and synthesizing the app is in `app`, and showing progress
-//! is in `screen`.
+//! A *run* is an execution of the state machine `cdkd-deploy`. `Deploy::once` has the steps of a deploy:
+//!
+//! 1. `request.rs` synthesizes the app, and builds the input of the run.
+//! 2. `approve.rs` gets the run approved, starts it, and waits for its end.
+//! 3. `outputs_file.rs` writes the outputs, and `screen` prints the result.
 
 mod accounts;
 pub(super) mod approve;
@@ -140,14 +142,16 @@ impl Deploy {
         } else if self.dry_run {
             Box::pin(Plan { planning: self.planning, ..Plan::default() }.run(config, terminal)).await
         } else {
-            Box::pin(self.once(&Standby::default(), None, config, terminal)).await.map(drop)
+            // Only `watch` has a synthesis that was started in advance, and a previous deploy.
+            let (empty_standby, previous_client) = (Standby::default(), None);
+            Box::pin(self.once(&empty_standby, previous_client, config, terminal)).await.map(drop)
         }
     }
 
     /// Deploys once, and prints the result. Returns the client and the result, or `None` if no run was started.
     ///
-    /// Two arguments serve `watch`: `standby` may hold a synthesis that it has started in advance, and `previous_client` is the client of
-    /// its previous deploy.
+    /// Two arguments serve `watch`: `standby` may hold a synthesis that it has started in advance, and
+    /// `previous_client` is the client of its previous deploy.
     pub async fn once(
         &self,
         standby: &Standby,
@@ -163,8 +167,8 @@ impl Deploy {
             },
         };
         let mut approver = self.apply_execution_options(&mut request, config);
-        // Before it relies on guards, a deploy checks that the installed version of cdkd obeys them. `watch` skips that check if the
-        // previous deploy used the same installation, which the ARN of the state machine identifies.
+        // An old installation would ignore a guard such as the refusal of data loss, so `approve.rs` checks the
+        // installation first. `watch` skips that check if its previous deploy has used the same state machine.
         approver.is_installation_proven = previous_client.is_some_and(|previous_client| {
             previous_client.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
@@ -185,7 +189,7 @@ impl Deploy {
 
         let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         if request.input.expire_in.is_some() {
-            // The user has asked for the expiry, so the warning about it becomes a notice.
+            // The run warns that the stacks will expire. This very command has asked for that, so a notice is enough.
             let ResultView { notices, warnings, .. } = &mut ended.view;
             notices.extend(warnings.extract_if(.., |warning| is_warning_of_expiry(warning)));
         }
@@ -218,11 +222,12 @@ impl Deploy {
         terminal: &Terminal,
     ) {
         if self.has_earlier_run.get() {
-            // `--recreate` applies only to the first deploy of `watch`. Even a failed run may have replaced the resources, and they may
-            // hold data by now.
+            // Otherwise `watch --recreate Table` would replace the table at each save. The flag is dropped even after
+            // a failed run, which may have replaced the table already. The new table may hold data by now.
             request.input.recreate.clear();
         }
-        // Unless the user is asked, these modes refuse data loss: saving a file is no consent to it, and CDK's hotswap deletes nothing.
+        // Saving a file is no consent to deleting a table. And a user of `--hotswap` expects no deletes, because CDK's
+        // hotswap makes none.
         if (self.watch || self.hotswap) && !approver.may_ask(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
         }
@@ -232,8 +237,8 @@ impl Deploy {
     async fn guard_extra_stacks(&self, request: &mut Request, approver: Approver, terminal: &Terminal) {
         let may_add_producer =
             Box::pin(extra_stacks::warn(request, &self.planning.selection, terminal)).await;
-        // If a selected stack imports an export that does not exist yet, the run may also deploy the stack that declares it. Nobody
-        // has asked to deploy that stack's edits, so they must not delete data.
+        // For example, the user deploys `Api`, which imports a new export of `Data`. The run then deploys `Data` too,
+        // with all its other edits. Nobody has asked for these edits, so the run must not delete data.
         if may_add_producer && !approver.may_ask(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
         }
@@ -244,7 +249,8 @@ impl Deploy {
         self.outputs_file.as_deref().filter(|name| !name.is_empty()).map(Path::new)
     }
 
-    /// Synthesizes the app, and returns the request. Returns `None` for an app without stacks if `--ignore-no-stacks` is given.
+    /// Synthesizes the app, and returns the request. Returns `None` for an app without stacks if `--ignore-no-stacks`
+    /// is given.
     async fn request_of_app(
         &self,
         standby: &Standby,
@@ -255,10 +261,10 @@ impl Deploy {
         let previous_synthesis_time = app.synthesized_at();
         let request = self.planning.request_with(standby, config, terminal).await;
 
-        // `request` is an error both for an app without stacks and for an app that fails to synthesize. The latter may
-        // leave an old assembly behind, so an assembly without stacks counts only if it was just written. Without a
-        // `source`, the user has given a synthesized assembly, which counts as current.
-        let is_assembly_current = app.source.is_none() || app.synthesized_at() != previous_synthesis_time;
+        // `request` is an error for an app without stacks, which `--ignore-no-stacks` forgives. But it is also an error
+        // for an app that does not compile, and `cdk.out` may then still have an old assembly without stacks.
+        let is_given_assembly = app.source.is_none();
+        let is_assembly_current = is_given_assembly || app.synthesized_at() != previous_synthesis_time;
         if self.ignore_no_stacks
             && is_assembly_current
             && app.all_stacks().is_ok_and(|assembly| assembly.stacks.is_empty())
@@ -273,7 +279,8 @@ impl Deploy {
         request.map(Some)
     }
 
-    /// Adds the execution options, such as rollback and concurrency, to the request. Returns the settings for approvals.
+    /// Adds the execution options, such as rollback and concurrency, to the request. Returns the settings for
+    /// approvals.
     fn apply_execution_options(&self, request: &mut Request, config: &Config) -> Approver {
         request.no_early_creates = self.no_early_creates;
         let options = &mut request.input.options;
@@ -294,8 +301,9 @@ impl Deploy {
         if !self.planning.prune {
             return self.require_approval;
         }
-        // `--prune` destroys stacks, so its approval level is `destructive`, as for `destroy`. The command line can choose any other level,
-        // but `cdk.json` or a variable can choose only the stricter `any-change`.
+        // `--prune` destroys stacks, so it needs an approval, as `destroy` does. A general `"requireApproval": "never"`
+        // in `cdk.json` must not turn that off. So a key or a variable can choose only the stricter `any-change`, while
+        // the command line can choose any level.
         match self.require_approval {
             Some(approval)
                 if approval == Approval::AnyChange || config.is_on_command_line("require-approval") =>
@@ -316,6 +324,7 @@ async fn with_outcome_of_alarm_rollback(
     error: Error,
     terminal: &Terminal,
 ) -> Error {
+    // For a separate run, the detail `rollback` is the ARN of its execution.
     let Some(execution) = error.details.get("rollback").and_then(|rollback| rollback.as_str()) else {
         return error;
     };

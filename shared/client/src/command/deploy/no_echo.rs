@@ -1,10 +1,11 @@
 //! Refuses a plaintext value for a `NoEcho` parameter before it is sent to AWS.
 //!
-//! Parameter values are part of the input of an execution, which Step Functions keeps in its history. So a secret has to be given as a
-//! dynamic reference. `deploy`, `rollback` and `adopt` each check against the templates that they are going to use.
+//! Parameter values are part of the input of an execution, which Step Functions keeps in its history. So a secret has
+//! to be given as a dynamic reference. `deploy`, `rollback` and `adopt` each check against the templates that they are
+//! going to use.
 //!
-//! A value for an unknown stack, as in `--parameters Typo:Password=abc`, is checked against every stack, because a typo does not make it
-//! less secret.
+//! A value for an unknown stack, as in `--parameters Typo:Password=abc`, is checked against every stack, because a typo
+//! does not make it less secret. In this file, `given_stack` is the part of such an argument before the colon.
 
 use cdkd_client::{Client, Error, Result};
 
@@ -23,8 +24,8 @@ use crate::deploy::region_runs::NamedStacks;
 pub struct GivenParameters<'p>(pub &'p [(String, String)]);
 
 impl GivenParameters<'_> {
-    /// Checks the values against all stacks of an app, because the input carries them even for unselected stacks. Errors in the assembly
-    /// are left for the run to report.
+    /// Checks the values against all stacks of an app. Unselected stacks count too, because a value for such a stack
+    /// still ends up in the input of the execution. Errors in the assembly are left for the run to report.
     pub fn check_app(&self, app: &App, zip: Option<&[u8]>) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
@@ -41,7 +42,7 @@ impl GivenParameters<'_> {
             }
             Ok(())
         });
-        // The outer error is about the assembly, and the inner one about a parameter.
+        // `checked` is `Err` if the assembly is unreadable, which is ignored, and `Ok(Err(…))` for a refused value.
         checked.unwrap_or(Ok(()))
     }
 
@@ -57,14 +58,14 @@ impl GivenParameters<'_> {
             |given_stack: &str| stacks.iter().any(|stack| stack.key.stack.as_str() == given_stack);
         for stack in &stacks {
             let name = stack.key.stack.as_str();
-            // A name that no deployed stack has may be a pattern.
+            // A selected name that no deployed stack has may be a pattern such as `Dev/*`, which may match this stack.
             let may_select_stack =
                 |selected_name: &String| selected_name == name || !is_deployed_name(selected_name);
             if selected_names.is_empty() || selected_names.iter().any(may_select_stack) {
                 let template = parse_template_or_null(client.deployed_template(&stack.key).await?);
-                self.check(name, &template, |given_stack| {
-                    given_stack == name || !is_deployed_name(given_stack)
-                })?;
+                let applies_to_stack =
+                    |given_stack: &str| given_stack == name || !is_deployed_name(given_stack);
+                self.check(name, &template, applies_to_stack)?;
             }
         }
         Ok(())
@@ -82,13 +83,15 @@ impl GivenParameters<'_> {
             let name = key.stack.as_str();
             // If the template cannot be read, the run reports that.
             if let Ok(Some(template)) = client.template_in_cloudformation(&key).await {
-                self.check(name, &template, |given_stack| given_stack == name || !is_adopted(given_stack))?;
+                let applies_to_stack = |given_stack: &str| given_stack == name || !is_adopted(given_stack);
+                self.check(name, &template, applies_to_stack)?;
             }
         }
         Ok(())
     }
 
-    /// Checks the values against one template. `applies_to_stack` says whether the `STACK` of an argument selects this stack.
+    /// Checks the values against the template of one stack. `Password` and `*:Password` are always checked.
+    /// `Api:Password` is checked only if `applies_to_stack` is true for `Api`.
     fn check(&self, stack: &str, template: &Value, applies_to_stack: impl Fn(&str) -> bool) -> Result<()> {
         for (key, value) in self.0 {
             let name = match key.rsplit_once(':') {
@@ -103,7 +106,8 @@ impl GivenParameters<'_> {
         Ok(())
     }
 
-    /// Returns the error for the argument `key`, which sets the parameter `name`. The hint shows the command with a dynamic reference.
+    /// Returns the error for the argument `key`, which sets the parameter `name`. The hint shows the command with a
+    /// dynamic reference.
     fn refusal(&self, stack: &str, key: &str, name: &str, template: &Value) -> Error {
         let secret_name = format!("{stack}/{name}");
         let reference = format!("{{{{resolve:secretsmanager:{secret_name}}}}}");
@@ -125,11 +129,14 @@ impl GivenParameters<'_> {
         ))
     }
 
-    /// Returns an argument of the command line without its value, if that may be a secret. The value of `refused_key` becomes `reference`,
-    /// and any other becomes `VALUE`.
+    /// Returns one word of the command line as the hint may show it.
+    ///
+    /// If `refused_key` is `Api:Password`, the word `Api:Password=abc` gets the dynamic `reference` in the place of
+    /// `abc`. Any other value that may be a secret is replaced by `VALUE`. All other words stay as they are.
     fn without_secret(&self, argument: &str, template: &Value, refused_key: &str, reference: &str) -> String {
         for (key, value) in self.0 {
             let name = key.rsplit_once(':').map_or(key.as_str(), |(_, name)| name);
+            // `prefix` is what comes before the parameter's name, such as `--parameters=Api:`.
             let Some(prefix) = argument.strip_suffix(&format!("{name}={value}")) else { continue };
             // A parameter that this template does not declare may be a secret of another stack.
             let may_be_secret = template["Parameters"]

@@ -1,7 +1,8 @@
-//! Finds the Lambda function or ECS task definition that a `local` command runs, and resolves its environment variables.
+//! Finds the Lambda function or ECS task definition that a `local` command runs, and resolves its environment
+//! variables.
 //!
-//! Literal values come from the synthesized template. With `--from-state`, references are resolved from the state records of the deployed
-//! stack, and secrets are read from AWS with the caller's credentials.
+//! Literal values come from the synthesized template. With `--from-state`, references are resolved from the state
+//! records of the deployed stack, and secrets are read from AWS with the caller's credentials.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -24,10 +25,12 @@ use crate::app::synthesis::cli::CliCommand;
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 
-/// The shell's variables that select a profile. The SDK for JavaScript prefers a profile to access keys in the environment.
+/// The shell's variables that select a profile. They are removed, because the SDK for JavaScript would prefer that
+/// profile to the access keys that `--from-state` gives to the code.
 const PROFILE_VARIABLES: &[&str] = &["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
 
-/// The shell's variables for access keys. The SDK for Python prefers access keys to a profile.
+/// The shell's variables for access keys. They are removed, because the SDK for Python would prefer these keys to the
+/// profile of `--profile`.
 const ACCESS_KEY_VARIABLES: &[&str] = &[
     "AWS_ACCESS_KEY_ID",
     "AWS_ACCOUNT_ID",
@@ -42,7 +45,7 @@ pub struct Target<'t> {
     pub app: App,
     resource: DeclaredResource,
     /// What is known for resolving references: the region, and with `--from-state` the deployed state.
-    known: DeploymentFacts,
+    facts: DeploymentFacts,
     /// The connection to the deployed stack, or `None` without `--from-state`.
     pub deployed: Option<Deployed>,
     pub terminal: &'t Terminal,
@@ -109,16 +112,17 @@ impl<'t> Target<'t> {
             terminal.note(&format!("synthesizing {}", source.display()));
             // A context lookup would call AWS, which the command does only with `--from-state`.
             let arguments = if local.from_state { Vec::new() } else { vec!["--no-lookups".to_owned()] };
+            // The command has not signed in, so the runner has no client, and always starts the CDK CLI.
             Runner { app: &app, config, client: &|| None }.run(&CliCommand::Synth(arguments))?;
         }
 
         let resource = resource::find(&app.all_stacks()?, &|path| app.file(path), types, name)?;
         let region = resource.template().region.clone().or_else(|| config.region.clone());
-        let known = DeploymentFacts { region, ..DeploymentFacts::default() };
+        let facts = DeploymentFacts { region, ..DeploymentFacts::default() };
         let mut target =
-            Self { app, resource, known, deployed: None, terminal, profile: config.profile.clone() };
+            Self { app, resource, facts, deployed: None, terminal, profile: config.profile.clone() };
         if local.from_state {
-            let client = connect_in(target.known.region.as_deref(), config, terminal).await?;
+            let client = connect_in(target.facts.region.as_deref(), config, terminal).await?;
             target.read_state(client).await?;
         }
 
@@ -134,9 +138,10 @@ impl<'t> Target<'t> {
     /// Reads the deployed stack for `--from-state`, and warns if the resource is not deployed or was edited since.
     async fn read_state(&mut self, client: Client) -> Result<()> {
         let root_key =
-            client.find_stack(&self.resource.template().stack, self.known.region.as_deref()).await?;
-        // `resource.templates` has the templates of the whole app. The loop takes those of the resource's root stack
-        // and of its nested stacks.
+            client.find_stack(&self.resource.template().stack, self.facts.region.as_deref()).await?;
+
+        // `resource.templates` has the templates of the whole app. A nested template has the name of its root stack in
+        // `stack`. So the filter keeps the resource's root stack and all stacks that are nested in it.
         let mut records = BTreeMap::new();
         let mut deployed_templates = BTreeMap::new();
         for template in
@@ -145,16 +150,17 @@ impl<'t> Target<'t> {
             let key = template.path.record_key(&root_key);
             match client.record(&key).await {
                 Ok(record) => records.insert(template.path.clone(), record),
-                // A nested stack may be new.
+                // The app may have a nested stack that is not deployed yet.
                 Err(error) if error.is(Code::StackNotFound) => continue,
                 Err(error) => return Err(error),
             };
+            // The deployed template serves only the warning about edited variables, so a failure to read it is ignored.
             let document = client.deployed_template(&key).await.ok().flatten().unwrap_or_default();
             deployed_templates
                 .insert(template.path.clone(), serde_json::from_slice(&document).unwrap_or_default());
         }
 
-        self.known = DeploymentFacts {
+        self.facts = DeploymentFacts {
             account: Some(client.account.clone()),
             region: Some(root_key.region.to_string()),
             parameters: self.deployed_parameters(&client, &root_key.region).await?,
@@ -181,8 +187,10 @@ impl<'t> Target<'t> {
         Ok(())
     }
 
-    /// Reads the deployed parameter values of all stacks of the app in a region. A parameter of another stack may decide which layer that
-    /// stack exports.
+    /// Reads the deployed parameter values of all stacks of the app in a region.
+    ///
+    /// The resource's own stack is not enough. For example, a function imports its layer from another stack, and a
+    /// parameter of that stack decides which layer it exports.
     async fn deployed_parameters(
         &self,
         client: &Client,
@@ -193,7 +201,7 @@ impl<'t> Target<'t> {
         for template in root_templates {
             let is_in_region =
                 template.region.as_deref().is_none_or(|stack_region| stack_region == region.as_str());
-            // CDK adds the parameter `BootstrapVersion` by itself.
+            // CDK adds the parameter `BootstrapVersion` by itself. A stack that has no other parameter is not read.
             let mut parameter_names =
                 template.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
             let has_own_parameters = parameter_names.any(|name| name != "BootstrapVersion");
@@ -216,13 +224,14 @@ impl<'t> Target<'t> {
 
     /// Returns the resource with its properties resolved as far as they are known.
     pub fn values(&self) -> Values<'_> {
-        Values::new(&self.resource, &self.known)
+        Values::new(&self.resource, &self.facts)
     }
 
-    /// Returns the recorded state of the resource. There is none without `--from-state`, or if the resource is not deployed.
+    /// Returns the recorded state of the resource. There is none without `--from-state`, or if the resource is not
+    /// deployed.
     fn state(&self) -> Option<&ResourceState> {
         let (path, logical_id) = self.resource.id.parts();
-        self.known.records.get(&path)?.view(&logical_id)
+        self.facts.records.get(&path)?.view(&logical_id)
     }
 
     /// Returns the name of the deployed function, or else that in the template, or else its logical id.
@@ -232,19 +241,20 @@ impl<'t> Target<'t> {
         name.unwrap_or_else(|| self.resource.id.logical_id().to_string())
     }
 
-    /// Returns the ARN that the function sees in its context. Placeholders stand for a region or an account that is not known.
+    /// Returns the ARN that the function sees in its context. Placeholders stand for a region or an account that is not
+    /// known.
     pub fn function_arn(&self) -> String {
-        let region = self.known.region.as_deref().unwrap_or("local");
+        let region = self.facts.region.as_deref().unwrap_or("local");
         let partition = region.parse::<Region>().map_or("aws", |region| region.partition().name);
-        let account = self.known.account.as_deref().unwrap_or("000000000000");
+        let account = self.facts.account.as_deref().unwrap_or("000000000000");
         format!("arn:{partition}:lambda:{region}:{account}:function:{}", self.function_name())
     }
 
-    /// Builds the environment: resolves the secrets in `variables`, and adds the region and the caller's credentials. Prints the names of
-    /// variables that get no value.
+    /// Builds the environment: resolves the secrets in `variables`, and adds the region and the caller's credentials.
+    /// Prints the names of variables that get no value.
     pub async fn environment(&self, variables: Vec<Variable>) -> Result<Environment> {
         let mut environment = Environment::default();
-        if let Some(region) = &self.known.region {
+        if let Some(region) = &self.facts.region {
             for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
                 environment.plain.push((name.to_owned(), region.clone()));
             }
@@ -257,6 +267,7 @@ impl<'t> Target<'t> {
                 (Some(text), _) if text.as_plain().is_some() => {
                     environment.plain.extend(text.as_plain().map(|value| (name, value.to_owned())));
                 }
+                // The value is not plain text. For example, it has a dynamic reference to Secrets Manager.
                 (Some(text), Some(deployed)) => {
                     let value = deployed.value_with_secrets(&name, &text).await?;
                     environment.secret.push((name, value));
@@ -281,8 +292,8 @@ impl<'t> Target<'t> {
         Ok(environment)
     }
 
-    /// Gives the code the client's credentials with `--from-state`, or else the profile of `--profile`. With neither, the code keeps the
-    /// credentials of the shell.
+    /// Gives the code the client's credentials with `--from-state`, or else the profile of `--profile`. With neither,
+    /// the code keeps the credentials of the shell.
     async fn add_credentials(&self, environment: &mut Environment) -> Result<()> {
         if self.deployed.is_some() || self.profile.is_some() {
             environment.removed_shell_variables = [PROFILE_VARIABLES, ACCESS_KEY_VARIABLES].concat();
