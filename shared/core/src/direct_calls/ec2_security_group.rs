@@ -43,7 +43,10 @@ const KIND: Kind = Kind {
 fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
     // An unsupported rule hands the create to Cloud Control, which is possible only before the first request.
     let ingress = permissions(&items(group, "SecurityGroupIngress"))?;
-    let egress = permissions(&items(group, "SecurityGroupEgress"))?;
+    let (default_rules, other_rules): (Vec<Value>, Vec<Value>) =
+        items(group, EGRESS).into_iter().partition(is_default_rule);
+    let default_egress = permissions(&default_rules)?;
+    let other_egress = permissions(&other_rules)?;
 
     let mut input = pick(group, &["GroupName", "VpcId"]);
     input.insert("Description".into(), group["GroupDescription"].clone());
@@ -51,9 +54,12 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
     let id = text(&created_group, "groupId");
     calls.created_id = Some(id.to_owned());
     add_rules(calls, "AuthorizeSecurityGroupIngress", id, &ingress)?;
-    if !egress.is_empty() {
+    if !outbound_rules(group).is_empty() {
         revoke_default_rules(calls, id)?;
-        add_rules(calls, "AuthorizeSecurityGroupEgress", id, &egress)?;
+        // A repeated create has just revoked a default rule that the first try added for the template. In one request
+        // with the other rules, EC2 would refuse to add it again, because those rules are duplicates.
+        add_rules(calls, "AuthorizeSecurityGroupEgress", id, &default_egress)?;
+        add_rules(calls, "AuthorizeSecurityGroupEgress", id, &other_egress)?;
     }
     Ok(json!({ "GroupId": id, "Id": id }))
 }
@@ -360,11 +366,15 @@ mod tests {
     use super::*;
     use crate::direct_calls::{Next, Operation, Task, next};
 
-    /// Returns the actions of an update of the outbound rules, each with the address range of its first rule.
     fn requests(before: &[&Value], desired: &[&Value]) -> Vec<String> {
+        requests_for(Operation::Update, before, desired)
+    }
+
+    /// Returns the actions that set the outbound rules, each with the address range of its first rule.
+    fn requests_for(operation: Operation, before: &[&Value], desired: &[&Value]) -> Vec<String> {
         let task = Task {
             type_name: TYPE.name,
-            operation: Operation::Update,
+            operation,
             account: &"123456789012".parse().unwrap(),
             region: &"eu-west-1".parse().unwrap(),
             identifier: "sg-1",
@@ -377,11 +387,20 @@ mod tests {
         };
 
         let mut requests = Vec::new();
-        while let Next::Ask(request) = next(&task, &vec![Ok(json!({})); requests.len()]) {
+        while let Next::Ask(request) = next(&task, &vec![Ok(json!({ "groupId": "sg-1" })); requests.len()]) {
             let range = request.input["IpPermissions"][0]["IpRanges"][0]["CidrIp"].as_str().unwrap_or("IPv6");
             requests.push(format!("{} {range}", request.action.replace("SecurityGroupEgress", "")));
         }
         requests
+    }
+
+    #[test]
+    fn a_create_adds_a_default_rule_apart_from_the_other_rules() {
+        let range = json!({ "CidrIp": "10.0.0.0/8", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443 });
+        let everything = json!({ "CidrIp": "0.0.0.0/0", "IpProtocol": "-1" });
+
+        let expected = ["Revoke 0.0.0.0/0", "Revoke IPv6", "Authorize 0.0.0.0/0", "Authorize 10.0.0.0/8"];
+        assert_eq!(requests_for(Operation::Create, &[], &[&range, &everything])[1..], expected);
     }
 
     #[test]
