@@ -36,7 +36,7 @@ pub struct Revisions<'a> {
     prefix: &'a str,
     key: &'a RecordKey,
     /// How many revisions the stack keeps for rollbacks, including the current revision.
-    max_revisions: usize,
+    max_kept: usize,
 }
 
 /// The objects that have been read, by their keys.
@@ -46,7 +46,7 @@ impl StateBucket {
     pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
         let bucket = &self.settings.state_bucket;
         let prefix = &self.settings.prefix;
-        Revisions { store: &self.aws.store, bucket, prefix, key, max_revisions: self.settings.kept_revisions }
+        Revisions { store: &self.aws.store, bucket, prefix, key, max_kept: self.settings.kept_revisions }
     }
 }
 
@@ -157,7 +157,7 @@ impl<'a> Revisions<'a> {
 
         // Revisions are counted back from the current revision. If the record names none, no entry expires.
         let (expired_entries, kept_entries) = match records.revision() {
-            Some(digest) => history.split_expired(&digest, self.max_revisions),
+            Some(digest) => history.split_expired(&digest, self.max_kept),
             None => (&[][..], &history.entries[..]),
         };
         if !expired_entries.is_empty() && !history.is_trimmed {

@@ -181,7 +181,9 @@ fn mask_at_any_depth(name: &str, is_inside_secret: bool, value: &mut Value) {
             fields.iter_mut().for_each(|(field, value)| mask_at_any_depth(field, may_be_secret, value));
         }
         Value::Array(items) => {
-            items.iter_mut().for_each(|item| mask_at_any_depth(name, is_inside_secret, item));
+            for item in items {
+                mask_at_any_depth(name, is_inside_secret, item);
+            }
         }
         Value::String(text) if may_be_secret => MASK.clone_into(text),
         _ => {}
