@@ -179,7 +179,7 @@ impl<'a> RegionStorage<'a> {
 
 async fn empty_and_delete(invocation: &Invocation, bucket: &Bucket<'_>) -> Result<Deletion> {
     let has_time = || !invocation.time_left(TIME_MARGIN).is_zero();
-    let is_empty = bucket.empty(has_time).await?;
+    let is_empty = bucket.delete_all_objects(has_time).await?;
     if !is_empty {
         return Ok(Deletion::OutOfTime);
     }

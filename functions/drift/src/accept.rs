@@ -39,7 +39,7 @@ pub(crate) async fn accept(checker: &Checker<'_>) -> Result<()> {
 
 /// Reads the resources, updates the record, and saves the observations. The caller holds the stack's lock.
 async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
-    let mut records = session.record().await?;
+    let mut records = session.read_records().await?;
     let resources = split_resources(&records.record, checker.account(), &checker.key.region).readable;
     let (mut observations, _etag) = checker.read_observations().await?;
     let other_stacks = OtherStacks::new(checker.invocation);

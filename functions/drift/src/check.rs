@@ -16,7 +16,7 @@ use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::{LOCK_TIMEOUT, Session};
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::drift::not_compared::NotCompared;
-use cdkd_core::drift::observations::{self, Observations};
+use cdkd_core::drift::observations::{self, DriftBaseline};
 use cdkd_core::drift::report::CheckedStack;
 use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
@@ -180,7 +180,7 @@ impl Checker<'_> {
                 ReadOutcome::Exists(findings) => {
                     // An observation stays until the resource is deployed again or its drift is accepted, so that each
                     // check compares with the same values.
-                    if observations.observed(resource).is_none() {
+                    if observations.earlier_model(resource).is_none() {
                         new_observations.set(resource, observation_from_model(resource, &findings.model));
                     }
                     checked.changed.extend(findings.changes(resource));
@@ -236,7 +236,7 @@ impl Checker<'_> {
     }
 
     /// Returns the stack's observations, and the `ETag` of their document if it exists.
-    pub async fn read_observations(&self) -> Result<(Observations, Option<String>)> {
+    pub async fn read_observations(&self) -> Result<(DriftBaseline, Option<String>)> {
         let settings = &self.invocation.settings;
         let object_key = observations::object_key(&settings.prefix, self.key);
         // Most stacks have no such document at their first check. `get_version` avoids the listing with which `get`
@@ -249,7 +249,7 @@ impl Checker<'_> {
             .get_version(&settings.state_bucket, &object_key, current_version)
             .await?;
         let Some(object) = found else { return Ok(Default::default()) };
-        Ok((Observations::parse(&object.body)?, Some(object.etag)))
+        Ok((DriftBaseline::parse(&object.body)?, Some(object.etag)))
     }
 }
 
@@ -274,7 +274,7 @@ pub(crate) fn split_resources(record: &Record, account: &Account, region: &Regio
         match parts {
             Ok(parts) => readable.extend(parts.into_iter().map(|mut part| {
                 // A recorded ARN may have masks in place of its region and account, which are filled in here.
-                part.identifier = provider::located(&part.identifier, account, region);
+                part.identifier = provider::with_account_and_region(&part.identifier, account, region);
                 part.with_defaults()
             })),
             // The reason is empty for a nested stack. The report leaves it out, because its resources have states of

@@ -2,7 +2,7 @@
 //! Cloud Control does not return code, so `reading` calls this in addition to comparing the properties.
 
 use cdkd_aws::providers::function_code::{AssetHash, FunctionCode};
-use cdkd_core::drift::code::{CODE, CodeComparison, CodeHash, CodeSource, LiveCode, difference};
+use cdkd_core::drift::code::{CODE, CodeComparison, CodeHash, CodeSource, LiveCode, code_difference};
 use cdkd_core::stack_plan::changes::snapshots::follows_code;
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::ResourceState;
@@ -23,7 +23,7 @@ impl StackReading<'_> {
         match comparison {
             Ok(CodeComparison::Same(hash)) => findings.code_hash = hash,
             // `deployed` lists the properties that the template sets, but that have another value in AWS.
-            Ok(CodeComparison::Differs) => findings.differences.deployed.push(difference()),
+            Ok(CodeComparison::Differs) => findings.differences.deployed.push(code_difference()),
             Ok(CodeComparison::Unknown(reason)) => findings.add_not_compared(resource, CODE, reason),
             Err(error) => findings.add_not_compared_after_error(resource, CODE, &error),
         }
@@ -60,7 +60,7 @@ impl StackReading<'_> {
     }
 
     /// Returns the client that reads the code of Lambda functions.
-    pub fn functions(&self) -> FunctionCode<'_> {
+    pub fn function_code_client(&self) -> FunctionCode<'_> {
         FunctionCode { aws: &self.checker.invocation.aws, region: &self.checker.key.region }
     }
 
@@ -72,7 +72,7 @@ impl StackReading<'_> {
         deployed_source: CodeSource<'_>,
         deployed_hash: Option<&CodeHash>,
     ) -> Result<CodeComparison> {
-        let code_client = self.functions();
+        let code_client = self.function_code_client();
         let live_code = LiveCode::from_response(&code_client.describe(&resource.identifier).await?);
         if live_code.hash.is_some() && live_code.hash.as_ref() == deployed_hash {
             return Ok(CodeComparison::Same(live_code.hash));

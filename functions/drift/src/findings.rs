@@ -78,7 +78,7 @@ impl Findings {
         changed.differences = self.differences.clone();
         changed.differences.deployed.extend(self.outdated.iter().map(OutdatedText::difference));
         if self.has_frozen_patch {
-            changed.differences.deployed.push(code::difference());
+            changed.differences.deployed.push(code::code_difference());
         }
         changed.differences.deployed.extend(self.frozen_settings.iter().cloned());
         changed.undeliverable = self.undeliverable.iter().map(OutdatedText::difference).collect();

@@ -32,8 +32,8 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         tracing::warn!(drifted, "resources have drifted from their templates");
     }
 
-    let json_key = run.document("drift/report.json");
-    let text_key = run.document("drift/report.txt");
+    let json_key = run.document_key("drift/report.json");
+    let text_key = run.document_key("drift/report.txt");
     invocation.runs.write_json(&json_key, &report.document(&run.execution)).await?;
     invocation.runs.write_text(&text_key, report.text()).await?;
     Ok(match report.respond(plan.fail, &json_key, &text_key) {

@@ -10,9 +10,9 @@ use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::tasks::concurrently;
 use cdkd_aws::{settings, system};
-use cdkd_core::drift::aliases::count_moves_by_hand;
+use cdkd_core::drift::aliases::treat_manual_moves_as_drift;
 use cdkd_core::drift::not_compared::NotCompared;
-use cdkd_core::drift::observations::Observations;
+use cdkd_core::drift::observations::DriftBaseline;
 use cdkd_core::drift::secrets::{StackSecrets, secrets_of};
 use cdkd_core::stack_plan::changes::snapshots::published_function;
 use cdkd_core::stack_plan::live::compare::{Differences, compare};
@@ -41,7 +41,7 @@ pub(crate) struct StackReading<'r> {
     pub checker: &'r Checker<'r>,
     pub record: &'r Record,
     /// What AWS had at an earlier check.
-    pub observations: &'r Observations,
+    pub observations: &'r DriftBaseline,
     /// Masks the secrets in everything that is read. It also knows the values that the secrets had before a rotation.
     pub secrets: StackSecrets,
     /// Reads the current values of the secrets. Unlike `secrets`, it serves the comparison: `rotation` uses it to find
@@ -86,7 +86,11 @@ impl<'v> PublishedVersion<'v> {
 
 impl<'r> StackReading<'r> {
     /// Prepares the pass by reading the stack's secrets.
-    pub async fn begin(checker: &'r Checker<'r>, record: &'r Record, observations: &'r Observations) -> Self {
+    pub async fn begin(
+        checker: &'r Checker<'r>,
+        record: &'r Record,
+        observations: &'r DriftBaseline,
+    ) -> Self {
         let invocation = checker.invocation;
         let region = &checker.key.region;
         let no_generated_secrets = &[];
@@ -195,8 +199,8 @@ impl<'r> StackReading<'r> {
         }
 
         // Changes to the traffic of a Lambda alias are drift, unless CodeDeploy may have made them.
-        count_moves_by_hand(self.record, &resource.address, &mut differences);
-        self.secrets.hide_in(&mut differences);
+        treat_manual_moves_as_drift(self.record, &resource.address, &mut differences);
+        self.secrets.hide_in_differences(&mut differences);
 
         // The model keeps its plaintexts until `compare_secrets` has compared them, and is masked afterwards.
         let mut findings = Findings { model, differences, ..Findings::default() };
@@ -216,7 +220,7 @@ impl<'r> StackReading<'r> {
         list_items: &[Resource],
     ) -> Differences {
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-        let earlier_observation = self.observations.observed(resource);
+        let earlier_observation = self.observations.earlier_model(resource);
         without_other_resources(resource, model, list_items);
         // The comparison ignores properties that the template does not set. For example, a security group may get all
         // its ingress rules from separate resources. `with_lists_of_others` then expects an empty list of rules, so

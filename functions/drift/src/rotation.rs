@@ -54,7 +54,7 @@ impl StackReading<'_> {
         }
 
         let mut findings = Findings::default();
-        match self.functions().describe(&version.identifier).await {
+        match self.function_code_client().describe(&version.identifier).await {
             Ok(response) => {
                 let model = json!({ ENVIRONMENT: response["Configuration"][ENVIRONMENT] });
                 let comparison = SecretComparison::new(published.function_state, published.function, &model);

@@ -17,10 +17,10 @@ impl StackReading<'_> {
         }
 
         let mut findings = Findings::default();
-        match self.functions().describe(&version.identifier).await {
+        match self.function_code_client().describe(&version.identifier).await {
             Ok(response) => {
                 let mut differences = frozen_settings(published.function, &response);
-                self.secrets.hide_in(&mut differences);
+                self.secrets.hide_in_differences(&mut differences);
                 findings.frozen_settings = differences.deployed;
             }
             Err(error) => findings.add_not_compared_after_error(version, "Configuration", &error),

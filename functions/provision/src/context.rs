@@ -158,17 +158,17 @@ impl<'s> Context<'s> {
         if self.secrets.is_empty() {
             return model;
         }
-        self.secrets.mask_model(&model, address.type_name, &self.flow(address))
+        self.secrets.mask_model(&model, address.type_name, &self.secret_flow(address))
     }
 
     /// Returns which secrets can have reached a resource. Only these secrets are masked in its model.
-    pub fn flow(&self, address: Address<'_>) -> SecretFlow {
+    pub fn secret_flow(&self, address: Address<'_>) -> SecretFlow {
         address.secret_flow(self.account(), &self.session.key, &self.record.borrow())
     }
 
     /// Returns the name of a resource's *attribute store*: the secret in which cdkd keeps the sensitive attributes of
     /// the resource. If the resource has no store yet, this returns the name for a new store.
-    pub fn attribute_store(&self, address: Address<'_>) -> String {
+    pub fn attribute_store_name(&self, address: Address<'_>) -> String {
         if let Some(name) = address.state.and_then(ResourceState::attribute_store) {
             return name.to_owned();
         }
@@ -180,7 +180,7 @@ impl<'s> Context<'s> {
             None => address.state.and_then(ResourceState::response_id),
         };
         let unique_id = call_id.unwrap_or(&self.session.nonce);
-        attribute_store::name(&format!("{} {} {unique_id}", self.session.key, address.identifier))
+        attribute_store::new_store_name(&format!("{} {} {unique_id}", self.session.key, address.identifier))
     }
 
     /// Reads a resource from AWS, and masks its secrets. Returns `None` if the resource does not exist.

@@ -140,7 +140,7 @@ impl Round<'_> {
     /// creates are interrupted, and a later round or the regular apply continues them.
     pub async fn work(&self, engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) -> Result<Worked> {
         let session = host.exports.session;
-        let inputs = self.invocation.runs.documents(self.run).inputs(config, &session.key).await?;
+        let inputs = self.invocation.runs.documents(self.run).read_inputs(config, &session.key).await?;
         let stack_id = ensure_stack_id(host).await;
         let plan = plan_of_round(&self.plan)?.into_plan();
         let planned = PlannedStack::new(plan, inputs, &self.invocation.settings.account, &stack_id)?;
@@ -210,7 +210,7 @@ impl Rollback {
     /// nothing to roll back, the caller does not assume the stack's role. For example, a producer was to create that
     /// role, and has failed before it did.
     pub fn result_if_untouched(&self, session: &Session, is_record_empty: bool) -> Option<Worked> {
-        let is_untouched = is_record_empty && session.found.open.is_empty() && !self.has_had_turn();
+        let is_untouched = is_record_empty && session.found_journal.open.is_empty() && !self.has_had_turn();
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.state_on_success))
     }
 

@@ -282,7 +282,7 @@ impl Host for AwsHost<'_> {
                 call: None,
             };
 
-            let store_name = self.context.attribute_store(address);
+            let store_name = self.context.attribute_store_name(address);
             // The engine calls this to repair a record in which a custom resource has credentials in plain text. A
             // credential that is part of a resource's name stays plain, because AWS shows the name anyway. A credential
             // that the template splits, as with `Fn::Split`, is concealed in pieces.
@@ -298,7 +298,7 @@ impl Host for AwsHost<'_> {
             self.context
                 .secrets
                 .reader
-                .conceal_attributes(attributes, &self.context.flow(address), &response)
+                .conceal_attributes(attributes, &self.context.secret_flow(address), &response)
                 .await
         })
     }
@@ -317,7 +317,7 @@ impl Host for AwsHost<'_> {
                 }
             }
 
-            let store_name = attribute_store::name(&format!("{key} {address} {nonce}"));
+            let store_name = attribute_store::new_store_name(&format!("{key} {address} {nonce}"));
             self.context.secrets.reader.conceal_probes(&probed, &store_name).await
         })
     }

@@ -158,7 +158,7 @@ async fn apply_with_proxy(
 ) -> Result<Worked> {
     let exports = &host.exports;
     // The journal gets an intent before each call. If it has any, an earlier invocation may have changed resources.
-    let may_have_changed_resources = exports.session.found.intents > 0;
+    let may_have_changed_resources = exports.session.found_journal.intents > 0;
 
     let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
         Ok(()) => applying.await?,
@@ -278,7 +278,7 @@ async fn publish_proxy_and_return_plan(
 
 /// Returns the options with which the engine deploys this stack. They have no `adoption`, which only `apply` adds.
 pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployOptions<'a>> {
-    let Session { run, key, found: found_journal, .. } = session;
+    let Session { run, key, found_journal, .. } = session;
     let deploy = config.deploy()?;
     let stack_config = deploy.stack(key)?;
 
@@ -286,7 +286,7 @@ pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) ->
         execution: &run.execution,
         rollback: deploy.options.rollback,
         wait: deploy.options.wait,
-        reads_from_run: config.reads_from_run(key),
+        reads_from_run: config.waits_for_other_stacks(key),
         adoption: None,
         macro_check: stack_config.macro_check(),
         rollback_resources: stack_config.rollback_resources.as_ref(),
@@ -302,7 +302,7 @@ async fn ensure_stack_id_and_read_plan(
 ) -> Result<PlannedStack> {
     let session = host.exports.session;
     let stack_id = ensure_stack_id(host).await;
-    session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await
+    session.invocation.runs.documents(&session.run).read_planned_stack(config, stack, &stack_id).await
 }
 
 /// Returns the recorded `AWS::StackId`. A record that has none first gets the id of the session, but only in memory.

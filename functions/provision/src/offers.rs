@@ -39,7 +39,7 @@ impl OfferedValues {
             // switch a safeguard off.
             if Safeguard::ExposeEarlyValues.is_on() {
                 let mut record_store = exports.record_store.lock().await;
-                exports.record.borrow_mut().expose(&document.resources());
+                exports.record.borrow_mut().expose(&document.source_fingerprints());
                 record_store.record = exports.record.borrow().clone();
                 record_store.save().await?;
             }

@@ -51,7 +51,7 @@ impl Secrets {
 
     /// Whether the invocation has met no secret so far.
     pub fn is_empty(&self) -> bool {
-        self.reader.is_empty() && !self.has_unreadable_secret()
+        self.reader.has_read_nothing() && !self.has_unreadable_secret()
     }
 
     /// Whether AWS may repeat a secret that cdkd cannot read, and so cannot recognize.

@@ -82,14 +82,14 @@ async fn run_and_save(
     margin: Duration,
 ) -> Result<SavedJob> {
     let documents = invocation.runs.documents(run);
-    let mut records = session.record().await?;
+    let mut records = session.read_records().await?;
     // For example, a producer has failed before this stack has created anything. The rollback then needs neither the
     // engine nor the stack's role.
     if let Job::RollBack(rollback) = job
         && let Some(worked) = rollback.result_if_untouched(session, records.record.is_empty())
     {
         // Leaving the session declares that the journal's changes are in the record, so they must be saved.
-        if !session.found.changes.is_empty() {
+        if !session.found_journal.changes.is_empty() {
             records.save().await?;
         }
         return Ok(SavedJob { result: Ok(worked), stack: stack.clone() });
@@ -107,7 +107,7 @@ async fn run_and_save(
     // Set up the engine, and run the job while its progress is reported.
     let context = Context::new(session, with_stack_role, records.record.clone(), margin);
     let host = AwsHost::new(&context, records, &config);
-    let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
+    let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found_journal);
 
     // After early creates, and in a `rollBack`, the progress keeps listing the steps of the previous invocation.
     let continues_earlier_progress = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
@@ -143,7 +143,7 @@ async fn assume_and_record_role(
     job: &Job<'_>,
     records: &mut StackRecordStore,
 ) -> Result<Invocation> {
-    let Session { invocation, key, run, found, .. } = session;
+    let Session { invocation, key, run, found_journal: found, .. } = session;
 
     if matches!(job, Job::Recover) {
         let has_open_calls = !found.open.is_empty();
@@ -216,7 +216,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
 
     // An invocation without steps usually writes nothing. But an earlier try of this invocation may have done all the
     // work and written the document, and then lost its response. The digest of that document still has to be returned.
-    let may_have_earlier_try = session.found.intents > 0;
+    let may_have_earlier_try = session.found_journal.intents > 0;
     if finished_steps.is_empty() && failed_steps.is_empty() && !may_have_earlier_try {
         return Ok(stack.clone());
     }
@@ -225,7 +225,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     let documents = session.invocation.runs.documents(&session.run);
     let name = Done::name(Done::count(stack));
 
-    // `write_once` calls `merge` only if the document exists. An earlier try of this invocation has then done a part of
+    // `write_or_merge` calls `merge` only if the document exists. An earlier try of this invocation has then done a part of
     // the work, but its response was lost.
     let merge = |mut earlier: Done, current: Done| {
         earlier.steps.extend(current.steps);
@@ -233,7 +233,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
         let must_write = true;
         (earlier, must_write)
     };
-    let (_, stack_with_digest) = documents.write_once(stack, &name, done, merge).await?;
+    let (_, stack_with_digest) = documents.write_or_merge(stack, &name, done, merge).await?;
     Ok(stack_with_digest)
 }
 

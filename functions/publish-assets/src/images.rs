@@ -18,7 +18,7 @@ use cdkd_aws::assets::images::{ImageRegistry, LayerUpload, StoredManifest, regis
 use cdkd_aws::clients::failure::{Failure, Refusal};
 use cdkd_aws::tasks::{UNLIMITED, concurrently};
 use cdkd_core::assembly::manifests::asset_manifest::ImageSource;
-use cdkd_core::assets::image_archive::{Blob, Manifest, Parts, Published, Scan};
+use cdkd_core::assets::image_archive::{Blob, Manifest, Parts, PublishedPart, Scan};
 use cdkd_core::assets::images::{Image, tagged_name};
 use cdkd_core::assets::published::AssetToPublish;
 use cdkd_core::assets::tree::FileTreeEntry;
@@ -283,7 +283,7 @@ impl<'a> Images<'a> {
 
         // The scan asks for one range of the archive after another, until it knows the image's manifest.
         let mut scan = Scan::default();
-        while let Some(range) = scan.wanted() {
+        while let Some(range) = scan.wanted_range() {
             if self.publishing.is_out_of_time() {
                 return Err(Stop::OutOfTime);
             }
@@ -411,7 +411,7 @@ struct Archive<'a> {
 impl Archive<'_> {
     /// Uploads the blobs of a manifest and its children, unless the repository has them already. Returns all of these
     /// blobs, uploaded or not, by their offsets in the archive.
-    async fn upload_blobs(&self, manifest: &Manifest) -> Result<BTreeMap<u64, Published>, Stop> {
+    async fn upload_blobs(&self, manifest: &Manifest) -> Result<BTreeMap<u64, PublishedPart>, Stop> {
         let mut blobs = BTreeMap::new();
         collect_blobs(manifest, &mut blobs);
         let known_digests: Vec<&str> = blobs.values().filter_map(|blob| blob.digest.as_deref()).collect();
@@ -424,7 +424,7 @@ impl Archive<'_> {
                 && digests_in_repository.contains(digest)
             {
                 let size = blob.content.end - blob.content.start;
-                published.insert(blob.content.start, Published { digest: digest.clone(), size });
+                published.insert(blob.content.start, PublishedPart { digest: digest.clone(), size });
             } else {
                 missing.push(blob);
             }
@@ -448,7 +448,7 @@ impl Archive<'_> {
     }
 
     /// Uploads one layer or configuration from the archive, and gzips it if the manifest needs that.
-    async fn upload_blob(&self, reader: &mut ArchiveReader<'_>, blob: &Blob) -> Result<Published, Stop> {
+    async fn upload_blob(&self, reader: &mut ArchiveReader<'_>, blob: &Blob) -> Result<PublishedPart, Stop> {
         // The semaphore is never closed.
         let _permit = self.images.upload_permits.acquire().await;
         let size = blob.content.end - blob.content.start;
@@ -492,9 +492,9 @@ impl Archive<'_> {
     fn put_manifest<'f>(
         &'f self,
         manifest: &'f Manifest,
-        blobs: &'f BTreeMap<u64, Published>,
+        blobs: &'f BTreeMap<u64, PublishedPart>,
         tag: Option<&'f str>,
-    ) -> LocalBoxFuture<'f, Result<Published, Stop>> {
+    ) -> LocalBoxFuture<'f, Result<PublishedPart, Stop>> {
         Box::pin(async move {
             let parts = match &manifest.parts {
                 Parts::Blobs(parts) => {
@@ -513,7 +513,7 @@ impl Archive<'_> {
             let text = String::from_utf8_lossy(&bytes);
             let digest =
                 self.registry.put_manifest(self.repository, tag, &manifest.media_type, &text).await?;
-            Ok(Published { digest, size: bytes.len() as u64 })
+            Ok(PublishedPart { digest, size: bytes.len() as u64 })
         })
     }
 }

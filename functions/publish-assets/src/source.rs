@@ -149,7 +149,7 @@ async fn add_zip(
     asset_path: &str,
     tree: &mut FileTree<SourceFile>,
 ) -> Result<()> {
-    let content = zip.whole();
+    let content = zip.bytes_if_small();
     let UploadedZip { object: ZipObject { key, etag, .. }, directory, .. } = zip;
     // All entries share the object, because there may be a hundred thousand.
     let zip_object = Rc::new(Object { key, etag, content });

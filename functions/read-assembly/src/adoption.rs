@@ -166,7 +166,7 @@ impl Adoption {
             Ok(value) => Ok(Some(value)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
             Err(error) => {
-                self.obstacles.extend(error.each().iter().cloned());
+                self.obstacles.extend(error.single_errors().iter().cloned());
                 Ok(None)
             }
         }
@@ -230,7 +230,7 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
         ));
     }
 
-    if stack.has_frozen_resources() {
+    if stack.denies_updates_in_place() {
         warnings.push(format!(
             "the stack policy of {key} denies `Update:Modify` for some resources, which cdkd does not \
              enforce: after the adoption, a deploy can change these resources in place. Check the plan \
@@ -257,7 +257,7 @@ enum FoundStack {
 impl FoundStack {
     fn ids(&self) -> Vec<String> {
         match self {
-            Self::ToAdopt(stack) => stack.ids(),
+            Self::ToAdopt(stack) => stack.stack_arns(),
             Self::OnRecord { ids, .. } => ids.clone(),
         }
     }

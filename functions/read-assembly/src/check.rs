@@ -33,7 +33,7 @@ pub(crate) async fn leave_out_empty(
         // `notice_if_without_resources` returns a notice exactly if the stack has no resources.
         let Some(notice) = stack.notice_if_without_resources() else { continue };
         if invocation.state.records().read(&stack.key()).await?.is_some() {
-            selection.app.remove(&stack.key());
+            selection.stacks_of_app.remove(&stack.key());
             emptied_stacks.push(stack.clone());
         } else {
             selection.notices.push(notice);
@@ -88,8 +88,9 @@ async fn check_stack(
     let no_storage = None;
     let declared_destinations =
         AssetRedirections::new(&stack.asset_manifests, &Keys::default(), target, no_storage);
-    let destination_of =
-        |bucket: &str, key: &str, region: Option<&str>| declared_destinations.address(bucket, key, region);
+    let destination_of = |bucket: &str, key: &str, region: Option<&str>| {
+        declared_destinations.bucket_and_key(bucket, key, region)
+    };
     let files =
         collect(stack.name.as_str(), &stack.asset_manifests, &stack.template_paths(), destination_of)?;
     let images = collect_images(&stack.key(), &stack.asset_manifests, &declared_destinations)?;
@@ -185,7 +186,7 @@ fn check_template(
         }
     };
     parameters.fill_from_ssm(template, lookups)?;
-    let pseudo_parameters = stack.pseudo();
+    let pseudo_parameters = stack.pseudo_parameters();
     let template = &*template.expand(&parameters, &pseudo_parameters)?;
     let conditions = template::conditions(template, &parameters, &pseudo_parameters)?;
     let root = RootStack {

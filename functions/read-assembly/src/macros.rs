@@ -53,7 +53,7 @@ impl Expanded {
             if let Some(inherited_values) = inherited.get(&key)
                 && let Some(used_by_macros) = self.parameters.get(&key)
             {
-                stack.check_inherited(inherited_values, used_by_macros)?;
+                stack.check_macros_used_inherited_values(inherited_values, used_by_macros)?;
             }
         }
         Ok(())
@@ -195,7 +195,7 @@ async fn expand_stack(
 
         // The core has inserted the `AWS::Include` files of earlier rounds into these templates.
         for (path, template) in missing.with_files_included {
-            stack.set_expanded(&path, template)?;
+            stack.replace_template(&path, template)?;
         }
 
         if !missing.reads.is_empty() {
@@ -224,9 +224,9 @@ async fn run_macros(
     let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, expansions).await)?;
     for ((path, expansion), template) in missing.expansions.iter().zip(results) {
         expanded.user_macros.extend(expansion.user_macros().map(str::to_owned));
-        // The result may depend on parameter values that are known only during the deploy. `keep_in` then stores the
+        // The result may depend on parameter values that are known only during the deploy. `store_request_in` then stores the
         // request in the `Metadata` of the result, so that the deploy can confirm the result with the real values.
-        stack.set_expanded(path, expansion.keep_in(template))?;
+        stack.replace_template(path, expansion.store_request_in(template))?;
     }
     Ok(())
 }

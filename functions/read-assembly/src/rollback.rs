@@ -97,7 +97,7 @@ pub(crate) async fn read_stacks(
         run: &logged_run,
         summary: &summary,
         point,
-        attempts: attempts.points(),
+        attempts: attempts.points_before_each(),
         is_previous: rollback_to == PREVIOUS,
         named,
         app: input.app_name.as_deref(),
@@ -118,13 +118,14 @@ pub(crate) async fn read_stacks(
     notices.extend(notice_of_lost_data(stacks.values()));
     // A summary has the order of its run, and also the dependencies from before that run. These earlier dependencies
     // apply only if the rollback returns to before the target.
-    let earlier_order = if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() };
+    let earlier_order =
+        if scope.point.is_before { summary.earlier_order_only_dependencies() } else { BTreeMap::new() };
     let (_, summary_of_last_attempt) = &attempts.last;
     let mut rollback = RollbackStacks {
         stacks_to_destroy: Vec::new(),
         resources_by_stack,
         earlier_order,
-        order: summary_of_last_attempt.order(),
+        order: summary_of_last_attempt.all_dependencies(),
         notices,
         warnings,
     };
@@ -160,7 +161,7 @@ async fn notices_of_target<'l>(
     // so it gets `Refuse` in that case.
     let on_data_loss =
         if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
-    match Box::pin(attempts.notice_of_live_release(named, on_data_loss, log, &invocation.state)).await? {
+    match Box::pin(attempts.notice_if_nothing_to_undo(named, on_data_loss, log, &invocation.state)).await? {
         Some(notice_of_live_deploy) => Ok(vec![notice_of_live_deploy]),
         None => Ok(attempts.notices()),
     }
@@ -261,9 +262,9 @@ async fn stacks_that_joined_app(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
 ) -> Result<BTreeSet<RecordKey>> {
-    // `creators` pairs each newer stack with the run that created it.
-    let join_checks = scope.creators().into_iter().map(|(key, run)| async move {
-        let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
+    // `stacks_created_after_point` pairs each newer stack with the run that created it.
+    let join_checks = scope.stacks_created_after_point().into_iter().map(|(key, run)| async move {
+        let has_joined = scope.includes_created_stack(key, &invocation.state.summary(run).await?);
         Ok::<_, Error>(has_joined.then(|| key.clone()))
     });
     Ok(try_concurrently(IN_FLIGHT, join_checks).await?.into_iter().flatten().collect())
@@ -303,7 +304,7 @@ async fn decide_for_stack(
     let stored_record = tree?.merged();
     let is_on_record = stored_record.is_some();
     let record = stored_record.unwrap_or_else(|| Record::new(key));
-    if let Some(warning) = scope.exclusion(key, &record, &entries_to_undo) {
+    if let Some(warning) = scope.exclusion_warning(key, &record, &entries_to_undo) {
         return Ok(StackDecision::Excluded(warning));
     }
 
@@ -383,7 +384,7 @@ async fn had_predecessor(
     key: &RecordKey,
     creation: &EntryKey,
 ) -> Result<bool> {
-    for runs in scope.possible_predecessors(creation).chunks(IN_FLIGHT) {
+    for runs in scope.runs_that_may_show_predecessor(creation).chunks(IN_FLIGHT) {
         let reads = runs.iter().map(|run| async move {
             Ok::<_, Error>(scope.existed_according_to(key, run, &invocation.state.summary(run).await?))
         });

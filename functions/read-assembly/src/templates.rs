@@ -48,7 +48,7 @@ impl Templates<'_> {
         // There is no upload, but `assembly.json` needs an address. No step reads from this placeholder.
         let placeholder = Location::Prefix {
             bucket: invocation.settings.runs_bucket.clone(),
-            prefix: run.document("deployed/"),
+            prefix: run.document_key("deployed/"),
         };
         let empty = FoundUpload::Prefix(Listing::default());
         Ok((Upload::new(placeholder.to_string(), &empty, []), Vec::new()))

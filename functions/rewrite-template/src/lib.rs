@@ -180,7 +180,7 @@ async fn notice_for_adopted_stack(
     stack: &StackConfig,
 ) -> Result<Option<String>> {
     let key = stack.key();
-    let inputs = invocation.runs.documents(run).inputs(config, &key).await?;
+    let inputs = invocation.runs.documents(run).read_inputs(config, &key).await?;
     let templates = inputs.documents().map(|(_, template)| template);
     let Some(notice) = adoption_notice(&key, templates) else { return Ok(None) };
 
@@ -266,7 +266,7 @@ async fn rewrite_stack(
     }
 
     // The name of a bucket may be put together from parameters, whose previous values are in the record.
-    let inputs = invocation.runs.documents(run).inputs(&assembly.config, &key).await?;
+    let inputs = invocation.runs.documents(run).read_inputs(&assembly.config, &key).await?;
     let stored = if inputs.needs_record() { invocation.state.records().read(&key).await? } else { None };
     let record = match stored {
         Some(stored) => stored.record,

@@ -66,7 +66,9 @@ impl Mentions {
                 self.producers.remove(&root_stack_of(&key));
             }
             Some(Kind::OldRecord(_)) => self.add_record(&parse_record(object, body)?, region),
-            Some(_) if template::may_have_secrets(body) => self.secrets.extend(template::references(body)),
+            Some(_) if template::may_have_secrets(body) => {
+                self.secrets.extend(template::literal_references(body));
+            }
             _ => {}
         }
         Ok(self.count() > count_before)
@@ -283,7 +285,7 @@ impl<'d> Documents<'d> {
         let store = &self.invocation.aws.store;
         let settings = &self.invocation.settings;
         let mut keys = vec![root.clone()];
-        keys.extend(self.invocation.state.records().nested(root).await?);
+        keys.extend(self.invocation.state.records().list_nested_keys(root).await?);
 
         let mut mentions = Mentions::default();
         let mut exists = false;
@@ -336,7 +338,7 @@ fn with_region(secret: &Secret, region: &Region) -> Secret {
 }
 
 fn parse_record(object: &StoredObject, body: &[u8]) -> Result<Map<String, Value>> {
-    record::parse(body).map_err(|error| damaged_record_error(object, &error))
+    record::parse_for_discovery(body).map_err(|error| damaged_record_error(object, &error))
 }
 
 /// Turns a record's parse error into an error that says how to repair it. The current version of a record can be

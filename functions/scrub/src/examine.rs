@@ -71,7 +71,7 @@ impl<'e> Examiner<'e> {
         units: &'e [Unit],
         first_position: usize,
     ) -> Result<Self> {
-        let key_prefix = batch.run.document(&format!("{}-{}-", BeforeRemoval::NAME, batch.batch));
+        let key_prefix = batch.run.document_key(&format!("{}-{}-", BeforeRemoval::NAME, batch.batch));
         let findings_documents =
             invocation.aws.store.list(&invocation.settings.runs_bucket, &key_prefix).await?;
 
@@ -95,7 +95,7 @@ impl<'e> Examiner<'e> {
     /// secrets. `part` is the unit's name in the scrub's documents.
     pub fn has_removed_before(&self, part: &str) -> bool {
         self.findings_of_earlier_tries
-            .contains(&self.run.document(&format!("{}-{part}.json", BeforeRemoval::NAME)))
+            .contains(&self.run.document_key(&format!("{}-{part}.json", BeforeRemoval::NAME)))
     }
 
     /// Whether the unit at this position may be started now. The first one always may, so that the batch finishes even

@@ -46,8 +46,8 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
     log_metrics(&report);
 
-    let json_key = run.document("scrub/report.json");
-    let text_key = run.document("scrub/report.txt");
+    let json_key = run.document_key("scrub/report.json");
+    let text_key = run.document_key("scrub/report.txt");
     invocation.runs.write_json(&json_key, &report.document(&run.execution)).await?;
     invocation.runs.write_text(&text_key, report.text()).await?;
     Ok(match report.respond(plan.fail, &json_key, &text_key) {

@@ -81,7 +81,7 @@ async fn current_documents(invocation: &Invocation, root: &RecordKey) -> Result<
     let mut object_keys: Vec<String> = listed.into_iter().map(|object| object.key).collect();
     object_keys
         .retain(|object_key| matches!(Kind::classify(object_key, &settings.prefix), Some(Kind::Revision(_))));
-    for key in invocation.state.records().nested(root).await?.iter().chain([root]) {
+    for key in invocation.state.records().list_nested_keys(root).await?.iter().chain([root]) {
         object_keys.extend([key.state(&settings.prefix), key.kept_template(&settings.prefix)]);
     }
 

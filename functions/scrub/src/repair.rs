@@ -19,7 +19,7 @@ use cdkd_core::schema::is_custom;
 use cdkd_core::scrub::evidence::declared_outputs;
 use cdkd_core::scrub::inventory::Kind;
 use cdkd_core::scrub::record::has_custom_resources;
-use cdkd_core::scrub::template::references;
+use cdkd_core::scrub::template::literal_references;
 use cdkd_core::secrets::attribute_store::{self, KeptResponse};
 use cdkd_core::secrets::redactor::SecretFlow;
 use cdkd_core::state::{Record, ResourceState};
@@ -126,14 +126,14 @@ async fn exposing_resources(
 /// Moves the credentials, and saves the record. The caller holds the stack's lock.
 async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -> Result<Vec<Secret>> {
     let Session { run, key, .. } = session;
-    let mut records = session.record().await?;
+    let mut records = session.read_records().await?;
 
     let mut new_references = Vec::new();
     for address in exposing_resources(key, &records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
 
         // A resource that has no attribute store yet gets a new one.
-        let new_store_name = attribute_store::name(&format!(
+        let new_store_name = attribute_store::new_store_name(&format!(
             "{key} {} {}",
             state.id(),
             state.response_id().unwrap_or(&address)
@@ -153,7 +153,7 @@ async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -
         // This writes the credentials to the store, and returns the attributes with references in their place.
         let flow = secret_flow(key, &records.record, &state);
         let concealed = reader.conceal_data(state.attributes().into(), &flow, &response).await?;
-        new_references.extend(references(concealed.to_string().as_bytes()));
+        new_references.extend(literal_references(concealed.to_string().as_bytes()));
 
         // The references replace the credentials in this resource, and in those that use them.
         let attributes = concealed.as_object().cloned().unwrap_or_default();

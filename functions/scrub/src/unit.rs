@@ -270,7 +270,7 @@ impl<'s> UnitSearch<'s> {
             Owner::Stack(key) => {
                 own_and_producer_stacks.insert(key.clone());
             }
-            Owner::Run { .. } => knowledge.evidence.in_stacks.clone_from(self.stack_verdicts),
+            Owner::Run { .. } => knowledge.evidence.stack_verdicts.clone_from(self.stack_verdicts),
         }
 
         let Matches { findings, with_secrets } =

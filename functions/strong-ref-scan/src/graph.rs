@@ -20,7 +20,7 @@ pub(crate) async fn graph(invocation: &Invocation, format: Option<&str>) -> Resu
     let mut stack_graph = graph::from_records(records.iter().copied())?;
 
     // The graph marks each stack that has read an output whose value has changed since.
-    let producers = readers::all(&records).map(|reader| reader.source).collect();
+    let producers = readers::all_readers(&records).map(|reader| reader.source).collect();
     stack_graph.mark_stale_output_reads(&records, &view.outputs(producers).await?);
 
     // A retired export has left its template, but stays while stacks import it. No record lists the importers in

@@ -44,7 +44,7 @@ impl Client {
     /// # Errors
     /// Fails if the uploads bucket refuses the read.
     pub async fn cancelled_by(&self, run: &str) -> Result<Option<String>> {
-        let body = self.object_of(&self.s3, &self.bucket("uploads"), &cancellation::marker(run)).await?;
+        let body = self.object_of(&self.s3, &self.bucket("uploads"), &cancellation::marker_key(run)).await?;
         let caller = body.and_then(|body| String::from_utf8(body).ok());
         Ok(caller.filter(|caller| Arn::parse(caller).is_some()))
     }
@@ -57,6 +57,6 @@ impl Client {
             Some(run) => run.name,
             None => execution_name(execution).to_owned(),
         };
-        (self.bucket("uploads"), cancellation::marker(&run_name))
+        (self.bucket("uploads"), cancellation::marker_key(&run_name))
     }
 }

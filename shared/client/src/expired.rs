@@ -6,7 +6,7 @@
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::run::expiry::{destroy_of, obstacle, warning_marker};
+use cdkd_core::run::expiry::{destroy_run_for, obstacle, warning_marker};
 use cdkd_core::state::Record;
 use cdkd_core::text::one_line;
 use cdkd_core::timestamp::Timestamp;
@@ -80,7 +80,7 @@ impl Client {
     ) -> Result<String> {
         // The name of a scheduled destroy follows from its stacks, their expiry and the full days since then. So the
         // name of the latest attempt can be computed here. A stack that no other stack needs is destroyed alone.
-        let (run, _) = destroy_of(&[key.clone()].into(), expiry, now);
+        let (run, _) = destroy_run_for(&[key.clone()].into(), expiry, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {
                 Some(error) => {

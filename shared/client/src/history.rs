@@ -139,7 +139,7 @@ impl Client {
 
         // The attempts are the last deploy and the incomplete runs directly before it. The rollback goes to just before the earliest.
         let is_before_run = true;
-        Ok(attempts.first().point(is_before_run).name())
+        Ok(attempts.first_run().point(is_before_run).name())
     }
 
     /// Returns a rollback that covers `stacks` and the other stacks of the deploy that `rollback_to` names. For

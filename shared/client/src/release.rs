@@ -359,12 +359,16 @@ impl Client {
     async fn refuse_replacements_by_app_template(&self, plan: &HandBack) -> Result<()> {
         let Some(deployed) = Deployed::from_template(&plan.template) else { return Ok(()) };
         // `needs` lists the stacks from which this one imports. CloudFormation may not have their exports yet, so
-        // `preview` replaces each `Fn::ImportValue` with the value from cdkd's records.
+        // `template_for_preview` replaces each `Fn::ImportValue` with the value from cdkd's records.
         let exports = self.exports_of(&deployed.needs).await?;
         let stack = self.released_stack(&plan.key.region, &plan.name);
         let change_set = &change_set_name();
         let changes = stack
-            .preview_update(change_set, &deployed.preview(&exports), deployed_settings(&deployed))
+            .preview_update(
+                change_set,
+                &deployed.template_for_preview(&exports),
+                deployed_settings(&deployed),
+            )
             .await?;
         stack.delete_change_set(change_set).await?;
         refuse_replacements(&stack, &changes)
@@ -415,7 +419,7 @@ impl Client {
             return Ok(awaited_producers);
         }
 
-        for nested in deployed.nested() {
+        for nested in deployed.nested_stack_names() {
             self.released_stack(&key.region, nested).finish().await?;
         }
         if deployed.termination_protection {

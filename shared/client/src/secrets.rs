@@ -173,7 +173,7 @@ impl Client {
             for description in page["ResourceDescriptions"].as_array().into_iter().flatten() {
                 let identifier = description["Identifier"].as_str().unwrap_or_default();
                 if let Some(listed) = SecretIdentifier::parse(type_name, identifier)
-                    && listed.is(wanted)
+                    && listed.is_same_resource(wanted)
                 {
                     return Ok(listed.plain());
                 }

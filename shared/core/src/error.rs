@@ -517,12 +517,12 @@ impl Error {
     }
 
     /// Returns the errors that this one combines, or else this one.
-    pub fn each(&self) -> &[Self] {
+    pub fn single_errors(&self) -> &[Self] {
         if self.is_combined() { &self.0.combined } else { std::slice::from_ref(self) }
     }
 
     /// Returns what [`Self::location`] has set.
-    pub fn where_(&self) -> Option<&TemplateLocation> {
+    pub fn template_location(&self) -> Option<&TemplateLocation> {
         self.0.location.as_ref()
     }
 

@@ -224,7 +224,7 @@ pub(crate) fn member_pointer(pointer: &str, key: &str) -> String {
 }
 
 /// Returns the keys and indices of a JSON pointer.
-pub(crate) fn segments(pointer: &str) -> impl Iterator<Item = String> {
+pub(crate) fn pointer_segments(pointer: &str) -> impl Iterator<Item = String> {
     pointer.split('/').skip(1).map(|segment| segment.replace("~1", "/").replace("~0", "~"))
 }
 

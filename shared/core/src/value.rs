@@ -311,7 +311,7 @@ impl Node {
 
     /// Returns the part at a JSON pointer.
     pub(crate) fn pointer(&self, pointer: &str) -> Option<&Self> {
-        crate::json::segments(pointer).try_fold(self, |node, segment| match node {
+        crate::json::pointer_segments(pointer).try_fold(self, |node, segment| match node {
             Node::List(items) => items.get(segment.parse::<usize>().ok()?),
             Node::Map(map) => map.get(&segment),
             _ => None,
@@ -319,7 +319,7 @@ impl Node {
     }
 
     pub(crate) fn pointer_mut(&mut self, pointer: &str) -> Option<&mut Self> {
-        crate::json::segments(pointer).try_fold(self, |node, segment| match node {
+        crate::json::pointer_segments(pointer).try_fold(self, |node, segment| match node {
             Node::List(items) => items.get_mut(segment.parse::<usize>().ok()?),
             Node::Map(map) => map.get_mut(&segment),
             _ => None,

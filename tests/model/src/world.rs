@@ -159,7 +159,7 @@ impl World {
                     journal.apply(entry.clone());
                 }
             }
-            journal.next = number + 1;
+            journal.next_number = number + 1;
         }
         journal
     }

@@ -140,7 +140,7 @@ fn l4_a_lock_is_renewed_while_its_run_lives() {
 fn l15_a_run_renews_the_locks_of_its_stacks_that_wait() {
     let mut world = world();
     run(&mut world, acquire("one")).unwrap();
-    let of_run = |execution: &str| Hold::by_run(key("P"), execution.into());
+    let of_run = |execution: &str| Hold::for_other_stack(key("P"), execution.into());
     world.now += 11 * 60_000;
     assert_eq!(run(&mut world, of_run("one")), Ok(true));
     // One renewal is enough for all steps that begin at the same time.
@@ -168,11 +168,11 @@ fn l4_whoever_lost_the_lock_stores_nothing_that_the_next_does_not_see() {
         match old.end.as_ref().unwrap() {
             Ok(()) => {
                 written += 1;
-                assert_eq!(entered.found.next, 2, "what was stored is read");
+                assert_eq!(entered.found.next_number, 2, "what was stored is read");
             }
             Err(error) => {
                 assert_eq!(error.code(), Code::LockLostError);
-                assert_eq!(entered.found.next, 1);
+                assert_eq!(entered.found.next_number, 1);
             }
         }
         // `old` may work until its deadline, so `new` reads nothing before.
@@ -296,7 +296,7 @@ fn a_run_leaves_no_journal_and_no_lock_but_what_is_open() {
     let left = JournalRemainder::Open { number: entered.next, entries };
     run(&mut open, Close::new(lease("P", "one", NOW + 60_000), left)).unwrap();
     assert!(open.locks.is_empty());
-    assert_eq!((open.journal(&key("P")).next, open.journal(&key("P")).fences.len()), (2, 0));
+    assert_eq!((open.journal(&key("P")).next_number, open.journal(&key("P")).fences.len()), (2, 0));
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn a_lock_that_is_renewed_while_its_stack_is_closed_is_removed() {
     start.now += 11 * 60_000;
     let close = Close::new(lease("P", "one", start.now + 60_000), JournalRemainder::Nothing);
     let close = Worker::new("P", &start, close, nothing);
-    let renewal = Worker::new("P", &start, Hold::by_run(key("P"), "one".into()), nothing);
+    let renewal = Worker::new("P", &start, Hold::for_other_stack(key("P"), "one".into()), nothing);
     let mut renewed = 0;
     in_every_order(&start, &close, &renewal, &mut |world, close, renewal| {
         renewed += usize::from(renewal.end == Some(Ok(true)));

@@ -234,7 +234,7 @@ fn check_template(input: &[u8]) {
     if let Err(error) = plan_and_deploy() {
         check_refusal(&error);
         assert!(
-            error.where_().is_some() || error.details().contains_key("errors"),
+            error.template_location().is_some() || error.details().contains_key("errors"),
             "the error has no place: {error:?}"
         );
     }

@@ -56,7 +56,7 @@ impl OfflineStack {
                         stack_plan::with_stack_tags(&schema, body, &tree.tags(&id.stack(), known)?);
                     schema::coerce(&schema, &mut body);
                     let mut row = ResourceState::new(&resource.type_name, &format!("id-of-{id}"));
-                    row.set_marked(&body, &placeholders);
+                    row.set_properties_from_placeholders(&body, &placeholders);
                     row.set_attributes(attributes(&schema, id));
                     row
                 }

@@ -69,16 +69,17 @@ impl<'s> CustomProvider<'s> {
             && let Some(state) = call.intent.new_state()
         {
             let address = Address::from_call(call, progress.identifier.as_ref());
-            let attribute_store_name = self.context.attribute_store(address);
+            let attribute_store_name = self.context.attribute_store_name(address);
             let response_context = Response {
                 state,
                 used: &call.intent.used_attributes,
                 kept_response: KeptResponse { call: &call.intent.client_token, store: &attribute_store_name },
                 execution: &self.context.session.run.execution,
             };
-            // `flow` says which secrets can have reached the resource, and so are searched for in the data.
-            progress.model =
-                Some(secrets.conceal_data(data, &self.context.flow(address), &response_context).await?);
+            // `secret_flow` says which secrets can have reached the resource, and so are searched for in the data.
+            progress.model = Some(
+                secrets.conceal_data(data, &self.context.secret_flow(address), &response_context).await?,
+            );
         }
         Ok(Ok(progress))
     }
@@ -128,7 +129,7 @@ impl<'s> CustomProvider<'s> {
         call: Option<Sent<'_>>,
         request_token: &str,
     ) -> Result<ProviderResult<Progress>> {
-        let response = self.handlers.handler_response(request_token).await?;
+        let response = self.handlers.poll_response(request_token).await?;
         self.mask_handler_response(call, response).await
     }
 

@@ -92,7 +92,7 @@ impl Provider for ServiceProvider<'_> {
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;
-            let response = services.follow_delete(&session.key.region, request_token).await;
+            let response = services.poll_delete(&session.key.region, request_token).await;
             Ok(secrets.mask_response(response, |progress| self.0.masked(progress, None)))
         })
     }

@@ -112,7 +112,7 @@ impl Provider for StackProvider<'_> {
             // a resource that is already gone, so the empty stack has to be deleted here.
             if let Some(unadopted_address) = unadopted::Address::parse(address.identifier) {
                 secrets.mask_response(
-                    self.unadopted_resource(unadopted_address).delete_empty_stack().await,
+                    self.unadopted_resource(unadopted_address).lock_and_delete_if_empty().await,
                     |()| (),
                 )?;
                 return Ok(None);
@@ -230,9 +230,9 @@ impl<'s> StackProvider<'s> {
             secret: &unadopted_address.probe_secret(),
             attributes: used_attributes.iter().collect(),
             stacks: no_stacks_with_outputs,
-            visible: self.context.flow(address).visible,
+            visible: self.context.secret_flow(address).visible,
         };
-        self.context.secrets.reader.conceal_probes(&probed, &self.context.attribute_store(address)).await
+        self.context.secrets.reader.conceal_probes(&probed, &self.context.attribute_store_name(address)).await
     }
 
     /// Adds the resource's attributes to a response, and masks the secrets in its message. CloudFormation itself never
@@ -276,7 +276,7 @@ impl<'s> StackProvider<'s> {
         if let Some((_, handle_state)) = &handle_resource
             && let Some(address) = unadopted::Address::from_state(handle_state)
         {
-            return Ok(self.unadopted_resource(address).refuse_new_wait());
+            return Ok(self.unadopted_resource(address).refuse_new_wait_condition());
         }
 
         match self.context.single_resource_stacks().send(&intent, desired, handle_resource.as_ref()).await {
@@ -292,7 +292,7 @@ impl<'s> StackProvider<'s> {
         type_name: &ResourceType,
         desired: &Value,
     ) -> Option<(ResourceAddress, ResourceState)> {
-        let url = single_resource_stack::handle(type_name, desired)?;
+        let url = single_resource_stack::wait_handle_url(type_name, desired)?;
         let record = self.context.record.borrow();
         let (address, state) =
             record.resource_states().find(|(_, state)| state.stack().is_some() && state.id() == url)?;
@@ -340,7 +340,7 @@ impl<'s> StackProvider<'s> {
         properties: &Value,
         request_token: &str,
     ) {
-        let Some(url) = single_resource_stack::handle(type_name, properties) else { return };
+        let Some(url) = single_resource_stack::wait_handle_url(type_name, properties) else { return };
         self.waiting_handle_urls.borrow_mut().insert(request_token.to_owned(), url.to_owned());
         if self.has_deploy_failed.get() {
             self.stop_waiting().await;
@@ -446,7 +446,7 @@ impl<'s> StackProvider<'s> {
 
     /// Returns the schema of a type, from cdkd's built-in table or else from the account's CloudFormation registry.
     async fn schema(&self, type_name: &ResourceType) -> ProviderResult<Option<TypeSchema>> {
-        if schema::is_listed(type_name) || schema::is_custom(type_name) {
+        if schema::is_in_table(type_name) || schema::is_custom(type_name) {
             return Ok(schema::lookup(type_name).map(Cow::into_owned));
         }
         let Session { invocation, key, .. } = self.context.session;
@@ -513,7 +513,7 @@ impl<'s> StackProvider<'s> {
                 live_attributes.insert(name.clone(), value.clone());
             }
         }
-        if !schema::is_listed(type_name) {
+        if !schema::is_in_table(type_name) {
             // The type is not in cdkd's table, so nobody has reviewed which of its attributes are secrets.
             live_attributes.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
         }

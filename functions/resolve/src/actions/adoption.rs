@@ -32,7 +32,7 @@ pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Re
     let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
     let plan = Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, stacks)).await?;
     // The checks need facts from the account, such as the importers of exports. This reads them, and runs the checks.
-    survey_and_judge(reader, &view, &plan, Timing::PredictedValue).await?.check()?;
+    survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check()?;
     Ok(run.clone().into())
 }
 
@@ -80,7 +80,7 @@ pub(crate) async fn survey(
     // `adopt` restores before it updates a stack.
     let adopted = config.deploy()?.stacks.iter().filter_map(|stack| stack.adopted.as_ref());
     survey.texts = adopted.flat_map(|stack| stack.texts.iter().cloned()).collect();
-    survey.obstacles = obstacles.iter().flat_map(Error::each).map(Cause::from).collect();
+    survey.obstacles = obstacles.iter().flat_map(Error::single_errors).map(Cause::from).collect();
     Ok(SurveyResponse { done: true, run: writer.write_document(run, &survey).await? })
 }
 

@@ -68,7 +68,7 @@ async fn try_check(
 }
 
 async fn is_refused(reader: &Reader, view: &View<'_>, plan: &RunPlan<'_>) -> Result<bool> {
-    let verdict = survey_and_judge(reader, view, plan, Timing::PredictedValue).await?;
+    let verdict = survey_and_judge(reader, view, plan, Timing::Ahead).await?;
     Ok(verdict.check().is_err())
 }
 

@@ -39,7 +39,7 @@ pub(crate) async fn deploy(
     };
 
     // The checks need facts from outside the plan, such as which stacks import an export.
-    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
+    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(judge_with_review(reader, &account_facts, &plan)).await;
     // In an adoption, the action `survey` has read the live resources before, and may have left warnings.
     let adoption_survey = reader.adoption_survey(run).await?;
@@ -79,7 +79,7 @@ pub(crate) async fn deploy(
         require_no_changes(
             &response.stacks,
             &reader.settings().runs_bucket,
-            &run.document(PLAN_TEXT),
+            &run.document_key(PLAN_TEXT),
             &response.result,
         )?;
     }
@@ -92,7 +92,7 @@ pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Resu
     reader.refuse_lost_records(&config.stacks()).await?;
     let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
     let view = reader.view_without_cloudformation();
-    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
+    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(judge_with_review(reader, &account_facts, &plan)).await;
 
     let refusals = verdict.refusals.iter().map(|refusal| Cause::from(&refusal.error)).collect();

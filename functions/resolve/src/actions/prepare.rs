@@ -34,7 +34,7 @@ pub(crate) async fn deploy(
     // The time is taken before the checks read the rollback alarms, so that no alarm can go off unnoticed between that
     // read and the monitoring.
     let watched_since = plan.watches_alarms().then(settings::now);
-    let verdict = survey_and_judge(reader, &view, &plan, Timing::PredictedValue).await?;
+    let verdict = survey_and_judge(reader, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
 
     let judged = JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early };

@@ -23,7 +23,7 @@ pub(crate) use self::adoption::AdoptedResources;
 pub(crate) use self::documents::TurnDocuments;
 pub(crate) use self::fixed_names::ExistingResources;
 pub(crate) use self::records::NO_JOURNAL;
-pub(crate) use self::survey::AccountSurvey;
+pub(crate) use self::survey::SurveyedState;
 
 /// Sends the requests of an invocation that change nothing.
 pub(crate) struct Reader {

@@ -60,7 +60,7 @@ impl Reader {
             async { if needs_traces { lost_records.traces(&key).await.map(Some) } else { Ok(None) } };
 
         let (inputs, (stored_records, journal), begun, revision_read_ahead, traces) = futures::try_join!(
-            Box::pin(documents.inputs(config, &key)),
+            Box::pin(documents.read_inputs(config, &key)),
             Box::pin(self.stored_records_and_journal(run, &key, stack.journal)),
             read_begun,
             revisions.read_ahead(stack.revision.as_ref()),
@@ -147,7 +147,7 @@ impl Reader {
             record_store.tree(key, &[])
         );
         let journal = journal?;
-        let can_trust_concurrent_read = run.dry_run || journal_end_hint == Some(journal.next);
+        let can_trust_concurrent_read = run.dry_run || journal_end_hint == Some(journal.next_number);
         if can_trust_concurrent_read && journal.changes.is_empty() {
             return Ok((stored?, journal));
         }
@@ -180,7 +180,7 @@ impl Reader {
 
     /// Returns the keys of the nested stacks that have records below a stack.
     pub async fn nested_records(&self, key: &RecordKey) -> Result<Vec<RecordKey>> {
-        self.invocation.state.records().nested(key).await
+        self.invocation.state.records().list_nested_keys(key).await
     }
 
     /// Reads the record of a *former producer*: a stack outside the run whose exports or outputs a stack of the run

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::Region;
-use cdkd_core::provider::{identifiers, located};
+use cdkd_core::provider::{identifiers, with_account_and_region};
 use cdkd_core::repair::masked_attributes::resources_to_read;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Error, Result};
@@ -39,7 +39,7 @@ impl Reader {
     async fn model_of_masked(&self, region: &Region, state: &ResourceState) -> Result<Option<Value>> {
         let Some((type_name, identifier)) = identifiers(state).pop() else { return Ok(None) };
         // The region and the account in a recorded ARN may be masked too, so they are filled in first.
-        let identifier = located(&identifier, &self.invocation.settings.account, region);
+        let identifier = with_account_and_region(&identifier, &self.invocation.settings.account, region);
 
         match self.invocation.aws.cloud_control.for_region(region).read(&type_name, &identifier).await {
             Ok(model) => Ok(model),

@@ -21,7 +21,11 @@ impl Reader {
     /// Removes from `rollback_resources` the retained resources that somebody has deleted since, so that the rollback
     /// does not plan to reuse them. A resource that cannot be read stays in the list, and the apply finds out whether
     /// it exists.
-    pub async fn forget_deleted(&self, key: &RecordKey, rollback_resources: &mut RollbackResources) {
+    pub async fn forget_deleted_retained_resources(
+        &self,
+        key: &RecordKey,
+        rollback_resources: &mut RollbackResources,
+    ) {
         let retained_states: Vec<&ResourceState> = rollback_resources.retained.values().collect();
         let mut is_gone_in_order = each(&retained_states, |state| self.is_gone(key, state)).await.into_iter();
         // `retain` visits the resources in the same order as `values`, so each takes its own result.
@@ -91,7 +95,7 @@ impl Reader {
         // A *predecessor* is a retained data store in whose place the app gets an empty one, such as the old bucket
         // `Logs` with another `BucketName`. The plan warns that its data stays behind.
         for (address, state) in candidates.predecessors {
-            if retained_in_aws.has(&address, &state) || self.is_gone(key, &state).await {
+            if retained_in_aws.already_reuses(&address, &state) || self.is_gone(key, &state).await {
                 continue;
             }
 

@@ -29,7 +29,7 @@ use crate::each;
 
 /// The facts that were read. The core borrows them as an [`ExternalState`], which documents each field.
 #[derive(Default)]
-pub(crate) struct AccountSurvey<'v> {
+pub(crate) struct SurveyedState<'v> {
     /// What the state records of each region say about imports and exports.
     references: Vec<Rc<RegionReferences>>,
     locks: Vec<(&'v RecordKey, Result<&'v Lock, &'v Error>)>,
@@ -43,7 +43,7 @@ pub(crate) struct AccountSurvey<'v> {
     alarm: Option<Result<AlarmProblem>>,
 }
 
-impl AccountSurvey<'_> {
+impl SurveyedState<'_> {
     pub fn external_state(&self) -> ExternalState<'_> {
         ExternalState {
             records: self.references.iter().flat_map(|region| region.iter()).collect(),
@@ -77,13 +77,13 @@ impl Reader {
         view: &'v View<'_>,
         plan: &RunPlan<'_>,
         timing: Timing,
-    ) -> Result<AccountSurvey<'v>> {
+    ) -> Result<SurveyedState<'v>> {
         // A resource that the plan creates may really be moving from a stack whose state record is lost.
         Box::pin(self.refuse_lost_sources(plan)).await?;
 
         let required = plan.required_reads(timing);
         let not_imported = self.not_imported_by_cloudformation(&required.handed_over).await?;
-        let mut survey = AccountSurvey { not_imported, ..AccountSurvey::default() };
+        let mut survey = SurveyedState { not_imported, ..SurveyedState::default() };
 
         // Another tool that holds a lock may be about to record an import. The locks are read before the records, so
         // that a tool which finishes between the two reads is seen in at least one of them.

@@ -20,7 +20,8 @@ use cdkd_core::run::documents::config::DeployTask;
 use cdkd_core::run::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::stack::UnplannedStack;
 use cdkd_core::run::steps::resolve::moves::{
-    dropped_during_search, makes_offers, needs_search, planned_stacks, take_records, worth_offering,
+    copy_records_after_moves, dropped_during_search, makes_offers, needs_search, planned_stacks,
+    worth_offering,
 };
 use cdkd_core::run::{Run, StackReason};
 use cdkd_core::stack_plan::Plan;
@@ -84,7 +85,7 @@ pub(super) async fn search(
     }
 
     // Give the stacks their records as they are after the moves.
-    take_records(stacks, &mover);
+    copy_records_after_moves(stacks, &mover);
     Ok(Moves {
         refusals: mover.refusals(allowed_data_loss),
         decided: mover.moves,
@@ -116,7 +117,7 @@ async fn move_equal_in_rounds(
         if !mover.needs_plans() {
             break;
         }
-        take_records(stacks, mover);
+        copy_records_after_moves(stacks, mover);
         let plans = Box::pin(trial_plans(reader, view, stacks)).await?;
         if !mover.move_after_plans(&newcomers, &plans) {
             break;

@@ -46,7 +46,7 @@ pub(super) async fn load_for_planning(
 
     // A rollback cannot reuse a retained resource that somebody has deleted since.
     if let Some(rollback_resources) = &mut inputs.config.rollback_resources {
-        Box::pin(reader.forget_deleted(&key, rollback_resources)).await;
+        Box::pin(reader.forget_deleted_retained_resources(&key, rollback_resources)).await;
     }
 
     // Second, give the parameters their values. The record has the values of the last deploy.
@@ -66,7 +66,7 @@ pub(super) async fn load_for_planning(
     // Last, check the templates. Their `Rules` sections may need lookups in the account. The check also returns what
     // each template reads from other stacks, which `stack.reads()` needs later.
     stack.own_reads = reader.with_lookups(&stack, || stack.check()).await?;
-    if stack.new_nested().next().is_some() {
+    if stack.new_nested_paths().next().is_some() {
         let recorded_nested_stacks = reader.nested_records(&key).await?;
         check_nested_names_are_free(
             &stack,

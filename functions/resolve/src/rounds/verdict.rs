@@ -7,7 +7,7 @@ use cdkd_core::Result;
 use cdkd_core::run::guards::rules::review_request;
 use cdkd_core::run::plan::{RunPlan, Timing, Verdict, judge};
 
-use crate::read::{AccountSurvey, Reader};
+use crate::read::{Reader, SurveyedState};
 
 /// Reads what the plan requires, and judges it.
 pub(crate) async fn survey_and_judge(
@@ -23,7 +23,7 @@ pub(crate) async fn survey_and_judge(
 /// Judges the plan. If the verdict asks for the review function, invokes it and judges again.
 pub(crate) async fn judge_with_review(
     reader: &Reader,
-    survey: &AccountSurvey<'_>,
+    survey: &SurveyedState<'_>,
     plan: &RunPlan<'_>,
 ) -> Verdict {
     let mut external = survey.external_state();

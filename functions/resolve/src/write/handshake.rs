@@ -28,7 +28,7 @@ use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::{DestroyTask, StackConfig};
 use cdkd_core::run::stack::Planned;
 use cdkd_core::run::stack::references::intent::{
-    begin_nested, destroy_intent, remove_empty_nested, roll_back, withdraw_all,
+    begin_nested, destroy_intent, remove_empty_nested, roll_back_intent, withdraw_all,
 };
 use cdkd_core::run::steps::begin::note_first_ownership;
 use cdkd_core::run::{Run, StackRef};
@@ -66,7 +66,7 @@ impl Writer {
         let mut intent = deploy.planned.intent();
         // The handshake reads the record of each source (a stack whose values this one uses) again. Staged sources are
         // left out, because their records do not have the new values yet, and this run holds their locks.
-        intent.sources.retain(|source| !staged.has(&source.key));
+        intent.sources.retain(|source| !staged.covers(&source.key));
         let session_work = Session::work_on(&self.invocation, run, stack, async |session| {
             let participant = Participant::open(session, stack, Some(deploy)).await?;
             let effects = HandshakeEffects::new(&self.invocation, vec![participant]);
@@ -138,7 +138,7 @@ impl<'a> Participant<'a> {
         stack: &'a StackRef,
         deploy: Option<DeployIntent<'a>>,
     ) -> Result<Self> {
-        let records = session.record().await?;
+        let records = session.read_records().await?;
         let records_before = records.all_stored().clone();
         Ok(Self { session, stack, records_before, records: Mutex::new(records), deploy })
     }
@@ -176,14 +176,14 @@ impl<'a> Participant<'a> {
     }
 
     /// Undoes the intent in the records, and deletes the records if the core finds nothing to keep. No resource has
-    /// changed yet, so `roll_back` concerns only the records.
+    /// changed yet, so `roll_back_intent` concerns only the records.
     async fn undo_intent(&self) -> Result<Reply> {
         let documents = self.session.invocation.runs.documents(&self.session.run);
         let begun = documents.read_of::<Begun>(self.stack).await?;
         let mut records = self.records.lock().await;
         let nested_changes = remove_empty_nested(&records.record, &self.records_before);
         self.session.change(&mut records, nested_changes).await?;
-        let changed = match roll_back(&mut records, &self.records_before, &begun) {
+        let changed = match roll_back_intent(&mut records, &self.records_before, &begun) {
             RecordAction::Delete => {
                 records.delete().await?;
                 true

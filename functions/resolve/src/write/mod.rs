@@ -109,14 +109,14 @@ impl Writer {
         stack: &StackRef,
         document: PlanDocument,
     ) -> Result<Resolved> {
-        // `write_once` calls this closure if it finds a stored plan. The `false` says that the closure has not changed
+        // `write_or_merge` calls this closure if it finds a stored plan. The `false` says that the closure has not changed
         // that plan, so that it need not be written again.
         let keep_earlier = |earlier: PlanDocument, _| (earlier, false);
         let (document, stack) = self
             .invocation
             .runs
             .documents(run)
-            .write_once(stack, PlanDocument::NAME, document, keep_earlier)
+            .write_or_merge(stack, PlanDocument::NAME, document, keep_earlier)
             .await?;
 
         Ok(Resolved::new(&document.into_plan(), stack))
@@ -144,7 +144,7 @@ impl Writer {
             documents.write_of(&StackRef::from(&key), plan).await?;
         }
 
-        self.invocation.runs.write_text(&run.document(PLAN_TEXT), text).await?;
+        self.invocation.runs.write_text(&run.document_key(PLAN_TEXT), text).await?;
         documents.write(result).await.map(drop)
     }
 }

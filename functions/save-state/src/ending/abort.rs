@@ -294,19 +294,19 @@ pub(crate) async fn close_unfinished(
 /// Writes the actual state of the stack to its records, or deletes the records if a first deploy has left nothing
 /// behind. After a deploy, this also deletes unused revisions, and notes a failure in the stack's history.
 async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
-    // `session.found` is the journal as this invocation found it. `record_checking_absence` returns the records with the
+    // `session.found` is the journal as this invocation found it. `read_records_checking_absence` returns the records with the
     // changes of that journal applied, so saving them is all that `Keep::Journal` needs. `failed_state` is `None` if no
     // failed deploy has to be recorded.
     let failed_state = match keep {
-        Keep::Journal if session.found.changes.is_empty() => return Ok(()),
-        Keep::Journal => return session.record_checking_absence().await?.save().await.map(drop),
+        Keep::Journal if session.found_journal.changes.is_empty() => return Ok(()),
+        Keep::Journal => return session.read_records_checking_absence().await?.save().await.map(drop),
         Keep::JournalWithoutClaims => None,
         Keep::FailedDeploy(state) => Some(state),
     };
 
     // Remove the nested stacks that this run has added but left empty.
-    let mut records = session.record_checking_absence().await?;
-    let nested = remove_empty_nested(&records.record, &session.found.open);
+    let mut records = session.read_records_checking_absence().await?;
+    let nested = remove_empty_nested(&records.record, &session.found_journal.open);
     session.change(&mut records, nested).await?;
 
     // `Begun` has what the run found when it locked the stack. A rollback returns to that.
@@ -320,7 +320,8 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
 
     // The core changes the records only in memory. After a rollback it restores the exports that the run had withdrawn,
     // and the index of exports has to list them again.
-    let closed = abort::close_unfinished(&mut records, failed_state, begun.as_ref(), &session.found.open);
+    let closed =
+        abort::close_unfinished(&mut records, failed_state, begun.as_ref(), &session.found_journal.open);
     if closed.has_restored_exports {
         records.update_export_index().await;
     }
@@ -365,7 +366,7 @@ async fn store_attempted_templates(session: &Session, records: &StackRecordStore
     let invocation = &session.invocation;
     let run = &session.run;
     if let Ok(Some(config)) = config_if_readable(invocation, run).await
-        && let Ok(inputs) = invocation.runs.documents(run).inputs(&config, &session.key).await
+        && let Ok(inputs) = invocation.runs.documents(run).read_inputs(&config, &session.key).await
     {
         templates::keep_attempted(invocation, records, &inputs).await?;
     }

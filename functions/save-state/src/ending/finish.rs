@@ -140,7 +140,7 @@ pub(crate) async fn write_result(
 
         let constructs = documents.constructs().await.unwrap_or_default();
         let Some(page) = timeline::page(&constructs.with_paths(result), levels) else { return Ok(()) };
-        invocation.runs.write_text(&run.document(cdkd_core::run::steps::finish::TIMELINE), page).await
+        invocation.runs.write_text(&run.document_key(cdkd_core::run::steps::finish::TIMELINE), page).await
     };
     futures::try_join!(Box::pin(documents.write(result)), Box::pin(write_timeline)).map(drop)
 }

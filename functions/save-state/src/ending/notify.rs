@@ -14,7 +14,7 @@ use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::ending::abort::config_if_readable;
-use crate::scheduled::sweep::{is_ours, wait_for_end};
+use crate::scheduled::sweep::{is_cdkd_execution_in_account, wait_for_end};
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {
@@ -85,7 +85,7 @@ fn is_wave(execution: &str) -> bool {
 
 /// Returns the run of an execution. Fails if that is not an execution of cdkd in this account.
 fn run_of_execution(invocation: &Invocation, execution: &str) -> Result<Run> {
-    if is_ours(execution, invocation.settings.account.as_str())
+    if is_cdkd_execution_in_account(execution, invocation.settings.account.as_str())
         && let Some(run) = Run::from_execution(execution)
     {
         return Ok(run);

@@ -34,7 +34,7 @@ use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::destroy::write_run_documents;
+use super::destroy::find_stacks_and_write_config;
 use crate::each;
 use crate::locking::line::{Attempt, Line, unlock_all};
 
@@ -156,7 +156,7 @@ async fn begin_deploy(
     // - A leaves the app, and may move resources to B. A has to give them up before B may delete any.
     // - A and B both leave the app. A imports from a stack that stays, and that stack imports from B.
     let imports = imports_among_stacks(invocation, &locked).await;
-    let move_dependencies = task.edges_of_emptied_stacks(config.order());
+    let move_dependencies = task.edges_of_leaving_stacks(config.order_edges());
     let indirect_dependencies =
         indirect_dependencies_among(&View::new(invocation), &task.leaving_stacks()).await;
     let clean_up_order = imports.with_edges(move_dependencies).with_edges(indirect_dependencies);
@@ -203,7 +203,8 @@ async fn begin_destroy(
         let run = Run { dry_run: true, ..run };
         // A dry run does not wait in line, so it cannot wait for a stack to be created.
         let no_awaited_stacks = &[];
-        let (run, config) = Box::pin(write_run_documents(invocation, &run, input, no_awaited_stacks)).await?;
+        let (run, config) =
+            Box::pin(find_stacks_and_write_config(invocation, &run, input, no_awaited_stacks)).await?;
         let stacks = config.stacks().iter().map(StackRef::from).collect();
         return Ok(BeginResponse { levels: Some(config.levels), ..BeginResponse::unlocked(run, stacks) });
     }
@@ -214,7 +215,8 @@ async fn begin_destroy(
     // stack. That is accepted only if the destroy may wait.
     let awaited_stacks =
         if input.lock_wait_seconds > 0 { line.stacks_of_earlier_deploys() } else { Vec::new() };
-    let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &awaited_stacks)).await?;
+    let (run, config) =
+        Box::pin(find_stacks_and_write_config(invocation, &run, input, &awaited_stacks)).await?;
 
     let keys = config.stacks();
     let no_deploy_configs = BTreeMap::new();
@@ -382,8 +384,8 @@ async fn load_stack(
     };
     let (locked, journal) =
         Session::take_over(invocation, run, key, taken, &id_if_new, async |session, mut records| {
-            // `session.found` is the journal as this invocation found it, and `open` are its open calls.
-            let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
+            // `session.found_journal` is the journal as this invocation found it, and `open` are its open calls.
+            let recover = !session.found_journal.open.is_empty() || needs_recovery(&records.record);
 
             // A temporary stack has an *expiry*: the time after which it is destroyed. A deploy may extend the expiry,
             // which happens below, before anything else changes. `Begun` keeps the earlier expiry for a rollback. Both
@@ -442,7 +444,7 @@ async fn imports_among_stacks(invocation: &Invocation, locked: &[LockedStack]) -
     }
 
     // The first `flatten` drops the listings that have failed.
-    let listings = each(&parents, |key| invocation.state.records().nested(key)).await;
+    let listings = each(&parents, |key| invocation.state.records().list_nested_keys(key)).await;
     let nested_keys = listings.into_iter().flatten().flatten();
     let nested_reads = invocation.state.records().read_all(nested_keys.collect()).await;
 
@@ -459,5 +461,5 @@ pub(super) async fn indirect_dependencies_among(view: &View<'_>, leaving: &[Reco
     }
     let extracts_by_region = Box::pin(view.all_extracts()).await.unwrap_or_default();
     let records: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
-    Edges::on_record(&records).indirect_dependencies_among(leaving)
+    Edges::from_extracts(&records).indirect_dependencies_among(leaving)
 }

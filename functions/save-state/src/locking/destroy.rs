@@ -1,12 +1,12 @@
 //! The first part of the action `begin` for a destroy. A destroy has no cloud assembly, so this finds the named stacks
-//! in cdkd's state, orders them, and writes the run's configuration. Start with [`write_run_documents`].
+//! in cdkd's state, orders them, and writes the run's configuration. Start with [`find_stacks_and_write_config`].
 //!
 //! It also refuses the destroy early, before anything is locked, if other stacks (*consumers*) still import from these
 //! stacks. CloudFormation stacks can do so through a *proxy stack*, in which cdkd repeats a stack's exports.
 
 use super::begin::indirect_dependencies_among;
 use crate::each;
-use crate::locking::line::{holds_any, lock_refusal, with_blocking_run};
+use crate::locking::line::{holds_any_lock, lock_refusal, with_blocking_run};
 use cdkd_aws::references::View;
 use cdkd_aws::store::catalog::StackCatalog;
 use cdkd_aws::{Invocation, settings};
@@ -36,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// `awaited` are the stacks of the deploys that are queued before this run. The input may name such a stack although it
 /// does not exist yet.
-pub(super) async fn write_run_documents(
+pub(super) async fn find_stacks_and_write_config(
     invocation: &Invocation,
     run: &Run,
     input: DestroyInput,
@@ -48,7 +48,7 @@ pub(super) async fn write_run_documents(
     // Such a run looks its stacks up again.
     if let Ok(Some(earlier)) = documents.read_own::<RunConfig>().await
         && matches_input(&earlier, &input)
-        && holds_any(invocation, run, &earlier.stacks()).await?
+        && holds_any_lock(invocation, run, &earlier.stacks()).await?
     {
         return Ok((documents.write(&earlier).await?, earlier));
     }

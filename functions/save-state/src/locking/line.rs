@@ -148,18 +148,20 @@ impl Line {
         let mut liveness_by_run = BTreeMap::new();
         let mut refusal = None;
 
-        // `decide` makes no requests, so each round fetches the one fact that it asks for. With `Ask`, that is whether
+        // `decide` makes no requests, so each round fetches the one fact that it asks for. With `AskIfRunning`, that is whether
         // an earlier run in the line is still alive. With `TakeLocks`, it is whether the locks are free. If they are
         // not, `refusal` gets the `StackLocked` error, and the next round answers `Wait` or `End`.
         loop {
             let is_first_question = liveness_by_run.is_empty();
             match decide(&this_run, &earlier_runs, &liveness_by_run, refusal.as_ref(), settings::now()) {
-                Turn::Ask(_) if is_first_question && holds_any(invocation, run, &this_run.stacks).await? => {
+                Turn::AskIfRunning(_)
+                    if is_first_question && holds_any_lock(invocation, run, &this_run.stacks).await? =>
+                {
                     // This run already holds a lock, so an earlier try of this step has had its turn. The runs ahead of
                     // it no longer matter.
                     earlier_runs.clear();
                 }
-                Turn::Ask(other) => {
+                Turn::AskIfRunning(other) => {
                     let liveness = invocation.aws.executions.liveness(&other.execution).await?;
                     if liveness == Liveness::Ended {
                         remove_position(invocation, &other).await?;
@@ -329,7 +331,7 @@ async fn write_waiting_run(
 }
 
 /// Whether the run holds the lock of any of these stacks.
-pub(crate) async fn holds_any(invocation: &Invocation, run: &Run, stacks: &[RecordKey]) -> Result<bool> {
+pub(crate) async fn holds_any_lock(invocation: &Invocation, run: &Run, stacks: &[RecordKey]) -> Result<bool> {
     let nonces = each(stacks, |key| nonce_of_own_lock(invocation, run, key)).await;
     Ok(nonces.into_iter().collect::<Result<Vec<_>>>()?.iter().any(Option::is_some))
 }

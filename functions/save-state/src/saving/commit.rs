@@ -79,7 +79,7 @@ pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef)
 pub(crate) async fn publish_in_session(session: &Session, stack: &StackRef) -> Result<()> {
     let Session { invocation, run, .. } = session;
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
-    let mut records = session.record().await?;
+    let mut records = session.read_records().await?;
     let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
 
     // A plan may change no resource, output or export, but still a setting such as the termination protection. `commit`
@@ -115,7 +115,8 @@ pub(crate) async fn evaluate(
 ) -> Result<(PlannedStack, Evaluation)> {
     let invocation = &session.invocation;
     let stack_id = stack_id_of(&records.record, &session.stack_id);
-    let planned = invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await?;
+    let planned =
+        invocation.runs.documents(&session.run).read_planned_stack(config, stack, &stack_id).await?;
     let evaluation = {
         let tree = planned.tree()?;
         let evaluate =
@@ -175,12 +176,12 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         // Each invocation adds an entry (a *fence*) to the stack's journal. If the journal still ends where the
         // previous step has left it (`stack.journal`), this commit has had no earlier try, and need not look for its
         // result.
-        let may_be_retry = stack.journal != Some(session.found.next);
+        let may_be_retry = stack.journal != Some(session.found_journal.next_number);
         if may_be_retry && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? {
             return Ok(earlier);
         }
 
-        let records = session.record().await?;
+        let records = session.read_records().await?;
         let (ended, obsolete) = if run.operation == RunOperation::Destroy {
             (Box::pin(commit_destroy(session, documents, &stack, records)).await?, Vec::new())
         } else {
@@ -314,9 +315,15 @@ async fn commit_deploy(
     let stored_objects = [root_objects?, nested_objects?].concat();
     let obsolete = revisions.obsolete_after_success(stored_objects, &records).await?;
 
-    let summary =
-        Committed { plan, steps: &steps, cleaned, left_over: has_pending_deletes, changed, migrated }
-            .summary(&records.record);
+    let summary = Committed {
+        plan,
+        steps: &steps,
+        is_cleaned_up: cleaned,
+        has_something_to_delete: has_pending_deletes,
+        has_changed_records: changed,
+        migrated,
+    }
+    .summary(&records.record);
     let outputs = Some(records.record.outputs_of_template());
     let settling = stabilizing_resources(&records.record).into_iter().map(String::from).collect();
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };

@@ -57,7 +57,7 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
 
 /// Finishes the reversed moves in the records of one stack, and removes the nested stacks that only the moves have added.
 async fn finish_reversed_moves(session: &Session, stack: &StackRef, reversed_moves: &[Move]) -> Result<()> {
-    let mut records = session.record().await?;
+    let mut records = session.read_records().await?;
     let finishing_changes = changes::finish_reversed_moves(&session.key, &records.record, reversed_moves);
     session.change(&mut records, finishing_changes).await?;
 
@@ -108,7 +108,7 @@ async fn depart_and_arrive(
 ) -> Result<()> {
     let save_departures = each(involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
-            let mut records = session.record().await?;
+            let mut records = session.read_records().await?;
             let departures = changes::departures(&session.key, &records.record, moves);
             session.change(&mut records, departures).await?;
             save(session, &mut records).await?;
@@ -145,7 +145,7 @@ async fn save_arrivals(
     in_transit: &[(Move, ResourceState)],
     moves: &[Move],
 ) -> Result<()> {
-    let mut records = session.record().await?;
+    let mut records = session.read_records().await?;
 
     // Other stacks have to see the arrivals, and they read this stack's record. So the arrivals go straight into the
     // record, and not through the journal.

@@ -106,7 +106,7 @@ async fn plan_restore(invocation: &Invocation, root: &RecordKey, accept: bool) -
     let lost_records = invocation.state.lost_records().in_stack(root).await?;
     let records_to_keep = lost_records
         .iter()
-        .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
+        .filter_map(|lost| if accept { lost.current_record() } else { lost.restorable_version.as_ref() });
 
     // Two stacks may both have lost their records. A plain restore ignores the other stack, so that either can be
     // restored first. `accept` keeps a record that cdkd has not written, and that may be a copy of another stack's

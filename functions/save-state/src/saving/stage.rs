@@ -18,7 +18,7 @@ pub(crate) async fn stage(invocation: &Invocation, run: &Run, stack: &StackRef) 
     let documents = invocation.runs.documents(run);
     let (stack, journal) = Session::work_on(invocation, run, stack, async |session| {
         let config = documents.read::<RunConfig>().await?;
-        let mut records = session.record().await?;
+        let mut records = session.read_records().await?;
         let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
         let staged = stage::stage(&mut records, &planned.plan, &evaluation, &run.execution);
         // The records do not get the new outputs. They only note which resources are behind them, because later stacks
@@ -43,7 +43,7 @@ pub(crate) async fn publish_all(invocation: &Invocation, run: &Run, stacks: &[St
 /// locked, its journal (the write-ahead log of AWS calls) shows the unfinished rollback.
 async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let published = Session::work_on(invocation, run, stack, async |session| {
-        let run_in_rollback = session.found.run_in_rollback.as_ref();
+        let run_in_rollback = session.found_journal.run_in_rollback.as_ref();
         let is_half_rolled_back = run_in_rollback.is_some_and(|found| found.execution == run.execution);
         if is_half_rolled_back { Ok(()) } else { publish_in_session(session, stack).await }
     });

@@ -13,7 +13,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::render::notice::Notice;
 use cdkd_core::run::expiry::{
-    destroy_of, destroyable_groups, expiring_or_expired, is_expired_and_unprotected, warning_marker,
+    destroy_run_for, destroyable_groups, expiring_or_expired, is_expired_and_unprotected, warning_marker,
 };
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Error, Result};
@@ -111,7 +111,7 @@ async fn start_destroy(
 ) -> Result<()> {
     let latest_expiry = group.iter().filter_map(|key| expiry_times.get(key)).max().copied().unwrap_or(now);
     // All passes of a day compute the same name, so Step Functions starts the execution only once.
-    let (name, input) = destroy_of(group, latest_expiry, now);
+    let (name, input) = destroy_run_for(group, latest_expiry, now);
     let region = &invocation.settings.region;
     let account = &invocation.settings.account;
     let arn =

@@ -42,7 +42,7 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let obsolete = log.obsolete(|key| deployed.contains(key), settings::now());
     all_of(each(&obsolete.histories, |key| delete_history(invocation, key)).await)?;
 
-    let summaries: BTreeSet<&str> = obsolete.summaries.into_iter().collect();
+    let summaries: BTreeSet<&str> = obsolete.log_object_keys.into_iter().collect();
     let mut to_delete = Vec::new();
     for version in versions {
         if summaries.contains(version.key.as_str())

@@ -113,7 +113,9 @@ async fn read_locks(invocation: &Invocation, holder: Holder<'_>) -> Result<Locks
                 let Some(execution) = lock.as_ref().and_then(|lock| lock.execution()) else { continue };
                 let is_wanted = match holder {
                     Holder::Execution(wanted) => execution == wanted,
-                    Holder::AnyExecutionOfCdkd => is_ours(execution, invocation.settings.account.as_str()),
+                    Holder::AnyExecutionOfCdkd => {
+                        is_cdkd_execution_in_account(execution, invocation.settings.account.as_str())
+                    }
                 };
                 if is_wanted {
                     stacks_by_execution.entry(execution.to_owned()).or_default().push(key);
@@ -234,7 +236,7 @@ async fn has_result(invocation: &Invocation, run: &Run) -> Result<bool> {
 }
 
 /// Whether an ARN is that of an execution of cdkd in this account, in any region.
-pub(crate) fn is_ours(execution: &str, account: &str) -> bool {
+pub(crate) fn is_cdkd_execution_in_account(execution: &str, account: &str) -> bool {
     Arn::parse(execution).is_some_and(|arn| arn.account == account)
         && Run::from_execution(execution).is_some()
 }
@@ -260,7 +262,7 @@ mod tests {
             (String::new(), false),
         ];
         for (execution, ours) in table {
-            assert_eq!(is_ours(&execution, "123456789012"), ours, "{execution}");
+            assert_eq!(is_cdkd_execution_in_account(&execution, "123456789012"), ours, "{execution}");
         }
     }
 }

@@ -206,7 +206,7 @@ impl GarbageStore {
         }
 
         let folders =
-            runs.iter().map(|run| RunFolder { bucket: self.runs_bucket(run), folder: run.document("") });
+            runs.iter().map(|run| RunFolder { bucket: self.runs_bucket(run), folder: run.document_key("") });
         Ok(Some(folders.collect()))
     }
 

@@ -17,7 +17,7 @@ use aws_sdk_ecr::primitives::Blob;
 use aws_sdk_ecr::types::{ImageFailureCode, ImageIdentifier, LayerAvailability};
 use aws_smithy_types::error::ErrorMetadata;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
-use cdkd_core::assets::image_archive::{Published, digest};
+use cdkd_core::assets::image_archive::{PublishedPart, digest};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error};
@@ -329,7 +329,7 @@ impl LayerUpload<'_> {
     }
 
     /// Completes the layer.
-    pub async fn finish(mut self) -> Result<Published> {
+    pub async fn finish(mut self) -> Result<PublishedPart> {
         if !self.buffer.is_empty() {
             self.send_buffer().await?;
         }
@@ -351,7 +351,7 @@ impl LayerUpload<'_> {
             }
             // A layer that exists already counts as uploaded: another publisher was faster, or the response to an
             // earlier attempt was lost.
-            _ => Ok(Published { digest, size: self.size }),
+            _ => Ok(PublishedPart { digest, size: self.size }),
         }
     }
 

@@ -89,7 +89,7 @@ impl<'a> UploadedZip<'a> {
     }
 
     /// Returns the bytes of the zip, if it is so small that the tail contains all of them.
-    pub fn whole(&self) -> Option<Vec<u8>> {
+    pub fn bytes_if_small(&self) -> Option<Vec<u8>> {
         (self.object.size <= TAIL).then(|| self.tail.clone())
     }
 

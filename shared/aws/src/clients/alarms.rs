@@ -4,7 +4,7 @@
 //! Source: Amazon CloudWatch API Reference, `DescribeAlarms` and `DescribeAlarmHistory`.
 
 use cdkd_core::Result;
-use cdkd_core::input::triggers::{RollbackTriggers, alarm_of};
+use cdkd_core::input::triggers::{RollbackTriggers, parse_alarm_arn};
 use cdkd_core::name::Region;
 use cdkd_core::run::guards::alarms::AlarmProblem;
 use cdkd_core::timestamp::Timestamp;
@@ -35,7 +35,7 @@ async fn check_alarm(
     since: Option<Timestamp>,
 ) -> Result<Option<AlarmProblem>> {
     let missing = Some(AlarmProblem::Missing(arn.to_owned()));
-    let Some((region, name)) = alarm_of(arn) else { return Ok(missing) };
+    let Some((region, name)) = parse_alarm_arn(arn) else { return Ok(missing) };
 
     let input = json!({ "AlarmNames": [name], "AlarmTypes": ALARM_TYPES });
     let response = call(invocation, &region, "DescribeAlarms", &input).await?;

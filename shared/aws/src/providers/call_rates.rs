@@ -62,6 +62,6 @@ impl CallRates {
 
     /// Notes whether a service has throttled a call that was made at the time `sent`.
     pub fn record_response(&self, service: &str, sent: Timestamp, throttled: bool) {
-        self.queue(service).rate.borrow_mut().answered(sent, settings::now(), throttled);
+        self.queue(service).rate.borrow_mut().record_response(sent, settings::now(), throttled);
     }
 }

@@ -4,7 +4,7 @@
 //! handler in a VPC without internet access reaches only the S3 of its own region. So for a stack in another region,
 //! the URL points to a bucket in that region, if `bootstrap` has created one.
 //!
-//! The function `provision` sends the request with `Handlers::send_request`, and polls with `Handlers::handler_response`. A
+//! The function `provision` sends the request with `Handlers::send_request`, and polls with `Handlers::poll_response`. A
 //! response stays at `answers/{run}/{client token}` until its outcome is in the journal. `Handlers::delete_response`
 //! then deletes it (requirement S20).
 //!
@@ -204,7 +204,7 @@ impl<'i> Handlers<'i> {
     /// until the handler responds or its time is up.
     ///
     /// The inner result is always `Ok`. A handler that responds with `FAILED` gives a progress with a failed status.
-    pub async fn handler_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
+    pub async fn poll_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
         let Some(ticket) = Ticket::parse(request_token) else {
             let message = format!(
                 "the saved progress of a custom resource is damaged: `{request_token}` does not say where its response is"
@@ -315,7 +315,7 @@ struct HandlerSettings {
 impl HandlerSettings {
     fn from_properties(properties: &Value) -> Result<Self> {
         let service_token = custom::service_token(properties)?.to_owned();
-        let timeout = Duration::from_secs(custom::timeout(properties)?);
+        let timeout = Duration::from_secs(custom::timeout_seconds(properties)?);
         Ok(Self { service_token, timeout })
     }
 }

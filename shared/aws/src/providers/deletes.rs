@@ -1,11 +1,11 @@
 //! Deletes resources through their service's own API where Cloud Control cannot, for example to take a final snapshot of a database.
 //!
-//! [`cdkd_core::direct_calls::deletes`] builds the requests: [`begin`] starts the delete, [`poll_request`] asks for its progress, and some
-//! types need a last request, [`end`], such as deleting a volume once its snapshot is complete. This module sends them.
+//! [`cdkd_core::direct_calls::deletes`] builds the requests: [`first_request`] starts the delete, [`poll_request`] asks for its progress, and some
+//! types need a last request, [`last_request`], such as deleting a volume once its snapshot is complete. This module sends them.
 
 use std::time::Duration;
 
-use cdkd_core::direct_calls::deletes::{State, begin, end, is_missing, poll_request, state};
+use cdkd_core::direct_calls::deletes::{State, first_request, is_missing, last_request, poll_request, state};
 use cdkd_core::direct_calls::{Refusal, ServiceRequest, ServiceResult};
 use cdkd_core::name::{PhysicalId, Region, ResourceType};
 use cdkd_core::provider::{Progress, ProviderResult, Status};
@@ -18,7 +18,7 @@ use crate::providers::service_apis::ServiceApis;
 use crate::settings;
 
 /// The prefix of the request tokens of these deletes: `delete|{start time}|{type}|{snapshot id}|{identifier}`. Unlike
-/// Cloud Control, a service returns no request token. So cdkd makes a token with all that `follow_delete` needs.
+/// Cloud Control, a service returns no request token. So cdkd makes a token with all that `poll_delete` needs.
 const TOKEN_PREFIX: &str = "delete|";
 
 /// Stands for the snapshot id where there is none. Only the delete of an EBS volume is polled by the id of a snapshot.
@@ -39,7 +39,7 @@ impl ServiceApis {
         snapshot: Option<&str>,
         options: &Value,
     ) -> ProviderResult<Progress> {
-        match self.ask(&begin(type_name, identifier, snapshot, options), region).await {
+        match self.ask(&first_request(type_name, identifier, snapshot, options), region).await {
             Ok(response) => {
                 // The delete of an EBS volume begins with its snapshot, and EC2 returns the id of that snapshot.
                 let snapshot_id = response["snapshotId"].as_str().unwrap_or(NO_SNAPSHOT_ID);
@@ -70,8 +70,8 @@ impl ServiceApis {
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Progress>> {
         // The delete of a volume can be polled only by the id of its snapshot, which is not known here. So an earlier
-        // delete of a volume is never found. Only a volume has an `end` request.
-        let is_volume = end(type_name, identifier).is_some();
+        // delete of a volume is never found. Only a volume has an `last_request` request.
+        let is_volume = last_request(type_name, identifier).is_some();
         if is_volume {
             return Ok(None);
         }
@@ -84,7 +84,7 @@ impl ServiceApis {
     }
 
     /// Polls the status of a delete. For a volume, it also sends `DeleteVolume` once the snapshot is complete.
-    pub async fn follow_delete(&self, region: &Region, request_token: &str) -> ProviderResult<Progress> {
+    pub async fn poll_delete(&self, region: &Region, request_token: &str) -> ProviderResult<Progress> {
         // The token has the form that `in_progress` writes. Its first part is the prefix.
         let mut parts = request_token.splitn(5, '|').skip(1);
         let mut next_part = || parts.next().unwrap_or_default();
@@ -123,7 +123,7 @@ impl ServiceApis {
         identifier: &str,
         doing: &str,
     ) -> ProviderResult<Status> {
-        let Some(request) = end(type_name, identifier) else { return Ok(Status::Success) };
+        let Some(request) = last_request(type_name, identifier) else { return Ok(Status::Success) };
         match self.ask_or_refusal(&request, region, doing).await? {
             Err(refusal) if !is_missing(&refusal.code) => Ok(failed(refusal.message)),
             _ => Ok(Status::Success),

@@ -16,7 +16,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ForeignRead, ForeignStack, ReaderSearch, is_denied_region};
 
-use super::adoption::{HIDDEN, parse_template};
+use super::adoption::{NO_ECHO_MASK, parse_template};
 use crate::clients::failure::Failure;
 use crate::clients::{self, ec2};
 use crate::references::cloudformation::{CloudFormation, is_missing};
@@ -157,7 +157,7 @@ fn search_with_gap(reason: String) -> ReaderSearch {
 /// Returns the name and the value of a parameter, unless CloudFormation hides the value.
 fn visible_parameter(parameter: &Parameter) -> Option<(String, String)> {
     let value = parameter.resolved_value().or(parameter.parameter_value())?;
-    if value == HIDDEN {
+    if value == NO_ECHO_MASK {
         return None;
     }
     Some((parameter.parameter_key()?.to_owned(), value.to_owned()))

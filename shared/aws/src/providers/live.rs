@@ -43,7 +43,7 @@ impl LiveResources<'_> {
         match schedule {
             Some(schedule) => self.cloud.read_schedule(schedule).await,
             None if direct_calls::lacks_cloud_control(type_name) => {
-                self.services.find(self.account, self.region, type_name, identifier).await
+                self.services.read_model(self.account, self.region, type_name, identifier).await
             }
             None => self.cloud.read(type_name, identifier).await,
         }

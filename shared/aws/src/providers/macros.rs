@@ -149,7 +149,7 @@ impl MacroRunner<'_> {
             region: key.region.clone(),
             name: format!("{STACK_PREFIX}X{name_digest:.32}"),
         };
-        let template_key = run.stack_document(key, &format!("templates/{}.json", stack.name));
+        let template_key = run.stack_document_key(key, &format!("templates/{}.json", stack.name));
 
         invocation.runs.write_text(&stack.marker_key(), run.execution.clone()).await?;
         let processed = stack.process_template(expansion, &template_key, margin).await;

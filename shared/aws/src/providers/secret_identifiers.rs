@@ -41,7 +41,9 @@ impl CloudControl {
             let identifiers =
                 page.resource_descriptions().iter().filter_map(|description| description.identifier());
             let mut candidates = identifiers.filter_map(|listed| SecretIdentifier::parse(type_name, listed));
-            let Some(found) = candidates.find(|candidate| candidate.is(wanted)) else { continue };
+            let Some(found) = candidates.find(|candidate| candidate.is_same_resource(wanted)) else {
+                continue;
+            };
             if let Some(plain) = found.plain() {
                 return Ok(plain);
             }

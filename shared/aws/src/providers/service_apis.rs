@@ -116,7 +116,7 @@ impl ServiceApis {
 
     /// Reads a resource that Cloud Control cannot read, by its identifier. Returns its model, or `None` if it does not
     /// exist.
-    pub async fn find(
+    pub async fn read_model(
         &self,
         account: &Account,
         region: &Region,
@@ -130,7 +130,7 @@ impl ServiceApis {
     }
 
     /// Returns the identifier of the existing resource that a create with these properties would overwrite, or `None`
-    /// if there is none. Unlike `find`, this needs no identifier.
+    /// if there is none. Unlike `read_model`, this needs no identifier.
     pub async fn find_existing(
         &self,
         account: &Account,

@@ -125,7 +125,7 @@ impl SingleResourceStacks<'_> {
     /// Returns the name of the stack in which a call creates or changes a resource.
     fn stack_name_for(&self, intent: &Intent, desired: &Value) -> String {
         // EC2 instances may refer to the stack by a fixed name, as with `cfn-signal`.
-        if let Some(fixed_name) = single_resource_stack::known_name(&intent.type_name, desired) {
+        if let Some(fixed_name) = single_resource_stack::fixed_stack_name(&intent.type_name, desired) {
             return fixed_name.to_owned();
         }
         // The identifier of an existing resource is the name of its stack.
@@ -184,7 +184,7 @@ impl SingleResourceStacks<'_> {
     async fn was_created_by(&self, stack: &str, client_token: &str) -> ProviderResult<bool> {
         let description = self.describe(stack).await?;
         let description_field = description["Description"].as_str().unwrap_or_default();
-        Ok(description_field.ends_with(&single_resource_stack::made_by(mark(client_token))))
+        Ok(description_field.ends_with(&single_resource_stack::made_by_sentence(mark(client_token))))
     }
 
     /// Polls the status of an operation.
@@ -227,7 +227,7 @@ impl SingleResourceStacks<'_> {
     /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would replace the resource
     /// by itself and delete the old resource at once. If the deploy failed later, a rollback could not bring it back.
     ///
-    /// The plan has already checked the types whose schemas are built into cdkd (`schema::is_listed`). So this checks only the others,
+    /// The plan has already checked the types whose schemas are built into cdkd (`schema::is_in_table`). So this checks only the others,
     /// with their schemas from the CloudFormation registry. `state` is the current state of the resource.
     pub async fn check_update(
         &self,
@@ -236,7 +236,7 @@ impl SingleResourceStacks<'_> {
         desired: &Value,
     ) -> ProviderResult<()> {
         let type_name = &intent.type_name;
-        if schema::is_listed(type_name) || schema::is_custom(type_name) {
+        if schema::is_in_table(type_name) || schema::is_custom(type_name) {
             return Ok(());
         }
 
@@ -305,7 +305,7 @@ impl SingleResourceStacks<'_> {
     /// Returns the name of the stack into which a resource is imported. It depends only on the resource, so that a retry finds the same
     /// stack.
     fn stack_name_for_import(&self, intent: &Intent, desired: &Value, state: &ResourceState) -> String {
-        if let Some(fixed_name) = single_resource_stack::known_name(&intent.type_name, desired) {
+        if let Some(fixed_name) = single_resource_stack::fixed_stack_name(&intent.type_name, desired) {
             return fixed_name.to_owned();
         }
         let identifier_digest: String =
@@ -510,7 +510,7 @@ impl SingleResourceStacks<'_> {
         name: &str,
         template: &Value,
     ) -> ProviderResult<TemplateSource> {
-        let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
+        let key = self.run.stack_document_key(self.key, &format!("templates/{name}.json"));
         match self.invocation.runs.template_source(&key, template).await {
             Ok(source) => Ok(source),
             Err(error) => {

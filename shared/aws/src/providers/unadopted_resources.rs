@@ -66,7 +66,7 @@ impl CurrentStack {
 
     /// Whether this is a proxy stack of the cdkd installation with this state prefix.
     fn is_proxy_of(&self, prefix: &str) -> bool {
-        proxy::is_proxy(&self.template) && proxy::owner(&self.template) == Some(prefix)
+        proxy::is_proxy(&self.template) && proxy::owner_prefix(&self.template) == Some(prefix)
     }
 
     /// Whether this is a proxy stack with no unadopted resources, outputs or imports left.
@@ -211,14 +211,14 @@ impl UnadoptedResource<'_> {
 
     /// Locks `template_lock`, and deletes the stack if nothing is left in it. A caller that holds `template_lock` already has to use
     /// `delete_if_empty`.
-    pub async fn delete_empty_stack(&self) -> ProviderResult<()> {
+    pub async fn lock_and_delete_if_empty(&self) -> ProviderResult<()> {
         let _turn = self.template_lock.lock().await;
         self.delete_if_empty().await
     }
 
     /// Refuses a new `WaitCondition` for this resource, which is a `WaitConditionHandle`. cdkd creates a condition in
     /// the stack of its handle, and does not create resources in a proxy stack.
-    pub fn refuse_new_wait(&self) -> ProviderResult<Progress> {
+    pub fn refuse_new_wait_condition(&self) -> ProviderResult<Progress> {
         let message = "a wait condition handle that was adopted from CloudFormation cannot get another wait condition; give the \
              handle a new logical id";
         self.refuse(400, "InvalidRequest", message)
@@ -244,9 +244,9 @@ impl UnadoptedResource<'_> {
         }
 
         // Another call may have begun an update between the reads of the status and of the template. That update may
-        // still be rolled back. So `delete_empty_stack` waits until the stack is idle, and checks it again.
+        // still be rolled back. So `lock_and_delete_if_empty` waits until the stack is idle, and checks it again.
         if stack.is_empty() {
-            self.delete_empty_stack().await?;
+            self.lock_and_delete_if_empty().await?;
         }
         let attributes = self.attributes(&call.type_name.into(), &stack).await?;
         Ok(call.progress(Status::Success, Some(attributes)))

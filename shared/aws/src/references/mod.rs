@@ -512,7 +512,7 @@ impl<'a> View<'a> {
                 // `resolve::output` that a stack does not read its own output.
                 let record = record.ok_or_else(|| resolve::no_such_stack(source, &read.output))?;
                 through_role::refuse_secret_output(read, role, record)?;
-                resolve::output_of(source, &read.output, record)
+                resolve::output_in_record(source, &read.output, record)
             } else {
                 resolve::output(own, source, &read.output, record)?
                     .ok_or_else(|| resolve::no_such_stack(source, &read.output))
@@ -638,7 +638,8 @@ impl<'a> View<'a> {
     /// Caches the result of reading a record. A record that somebody has replaced with an older version becomes an
     /// error, because its values may refer to resources that the stack no longer has.
     async fn cache_record(&self, key: RecordKey, read: Result<Option<Loaded>>) -> RecordReadResult {
-        let read = Rc::new(Box::pin(self.invocation.state.lost_records().unless_replaced(&key, read)).await);
+        let read =
+            Rc::new(Box::pin(self.invocation.state.lost_records().unless_overwritten(&key, read)).await);
         self.records.borrow_mut().insert(key, Rc::clone(&read));
         read
     }
@@ -668,7 +669,7 @@ impl<'a> View<'a> {
             let is_first_use = !self.extracts.borrow().contains_key(region);
             let extracts = self.extracts_of(region).await?;
             if is_first_use {
-                self.invocation.catalog.remember_extracts(&extracts).await;
+                self.invocation.catalog.refresh_cache_if_outdated(&extracts).await;
             }
             Ok(extracts)
         });

@@ -112,7 +112,8 @@ impl ProxyStack<'_> {
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
         // The template names the installation that owns the proxy stack by its state prefix.
-        if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
+        if !proxy::is_proxy(&template) || proxy::owner_prefix(&template) != Some(&invocation.settings.prefix)
+        {
             return Err(name_taken_error(key));
         }
         Ok(Some(IdleProxy {
@@ -159,7 +160,7 @@ impl ProxyStack<'_> {
 
             // CloudFormation refuses to change an export that another stack imports. This check also runs after a
             // failed update, whose cause may be a stack that has begun to import the export in the meantime.
-            let changed_exports = current_content.touched_by(&wanted_content);
+            let changed_exports = current_content.exports_changed_by(&wanted_content);
             let importers = invocation.cloudformation.importers(key, changed_exports).await?;
             proxy::refuse(key, &importers)?;
 
@@ -226,7 +227,7 @@ impl ProxyStack<'_> {
         unadopted: &UnadoptedResources,
     ) -> Result<TemplateSource> {
         let Session { invocation, key, run, .. } = self.session;
-        let object_key = run.stack_document(key, "proxy.json");
+        let object_key = run.stack_document_key(key, "proxy.json");
         let template = unadopted.add_to(content.template(&invocation.settings.prefix));
         invocation.runs.template_source(&object_key, &template).await
     }

@@ -454,7 +454,7 @@ impl SecretReader {
     }
 
     /// Whether no secret has been read so far.
-    pub fn is_empty(&self) -> bool {
+    pub fn has_read_nothing(&self) -> bool {
         self.by_reference.borrow().is_empty()
     }
 

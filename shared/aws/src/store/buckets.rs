@@ -559,7 +559,7 @@ impl<'a> Bucket<'a> {
 
     /// Deletes all versions of all objects for as long as `should_continue` returns true. Returns whether the bucket is
     /// empty.
-    pub async fn empty(&self, should_continue: impl Fn() -> bool) -> Result<bool> {
+    pub async fn delete_all_objects(&self, should_continue: impl Fn() -> bool) -> Result<bool> {
         while should_continue() {
             let versions = self.first_page_of_versions().await?;
             if versions.is_empty() {

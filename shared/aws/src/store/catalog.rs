@@ -89,7 +89,7 @@ impl RegionReferences {
     pub(crate) fn from_lost_records(region: &Region, lost: &[LostRecord]) -> Self {
         let mut extracts = Vec::new();
         for lost_record in lost {
-            let extract = match &lost_record.last_written {
+            let extract = match &lost_record.restorable_version {
                 Some(record) => Ok(RecordReferences::from_record(record)),
                 None => Err(lost_record.to_error()),
             };
@@ -251,7 +251,7 @@ impl CatalogStore {
             return Ok(Some(Extract::new(loaded.etag, &loaded.record)));
         }
 
-        let extract = match Box::pin(self.state.lost_records().replaced_record(key)).await {
+        let extract = match Box::pin(self.state.lost_records().overwritten_version(key)).await {
             Ok(Some(last_written)) => Extract::uncacheable(&last_written),
             // Nobody has overwritten the record.
             Ok(None) => Extract::new(loaded.etag, &loaded.record),
@@ -300,7 +300,7 @@ impl CatalogStore {
 
     /// Writes `references.json` if more than a tenth of the records had to be read, so that the next scan
     /// reads fewer. A failure is ignored. If another writer was faster, its document is as good.
-    pub(crate) async fn remember_extracts(&self, extracts: &RegionReferences) {
+    pub(crate) async fn refresh_cache_if_outdated(&self, extracts: &RegionReferences) {
         if extracts.uncached_count * 10 <= extracts.extracts.len() {
             return;
         }
@@ -310,7 +310,7 @@ impl CatalogStore {
             .extracts
             .iter()
             .filter_map(|(key, etag, extract)| Some((key, etag.as_deref()?, extract.as_ref().ok()?)));
-        let body = extract::document(region, settings::now(), cacheable_extracts);
+        let body = extract::to_document_bytes(region, settings::now(), cacheable_extracts);
         let _ = self.state.replace_derived(&object_key, body, extracts.cache_etag.as_deref()).await;
     }
 }

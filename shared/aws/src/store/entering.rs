@@ -108,7 +108,7 @@ impl<'a> EnteringEffects<'a> {
             Mode::Enter => self.lease.renewal_due(fence_end).min(fence_end),
             Mode::TakeOver => fence_end,
         };
-        await_until(limit, work).await.unwrap_or_else(|| Err(self.lease.lapsed()))
+        await_until(limit, work).await.unwrap_or_else(|| Err(self.lease.lapsed_error()))
     }
 
     /// Reads the records, and applies the journal's `changes` to them.

@@ -327,7 +327,7 @@ impl Writer {
 
     /// Returns the error for a lease that has ended, and refuses all further entries.
     fn end_lease(&self) -> Error {
-        let lapsed = self.lease.lapsed();
+        let lapsed = self.lease.lapsed_error();
         *self.fatal_error.borrow_mut() = Some(lapsed.clone());
         lapsed
     }

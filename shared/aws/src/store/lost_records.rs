@@ -121,9 +121,9 @@ impl<'a> LostRecords<'a> {
 
     /// Returns the version that cdkd wrote last, if somebody has overwritten it, for example with an old backup.
     /// Returns `None` if the record is sound or missing, or if the bucket no longer has the overwritten version.
-    pub(crate) async fn replaced_record(self, key: &RecordKey) -> Result<Option<Record>> {
+    pub(crate) async fn overwritten_version(self, key: &RecordKey) -> Result<Option<Record>> {
         let versions = self.read_versions(key).await?;
-        Ok(lost::examine(key, versions, Evidence::None).and_then(|lost| lost.last_written))
+        Ok(lost::examine(key, versions, Evidence::None).and_then(|lost| lost.restorable_version))
     }
 
     /// Returns the lost records of a region's stacks that have traces, but no record in the `catalog`.
@@ -217,7 +217,8 @@ impl<'a> LostRecords<'a> {
         }
 
         // This writes an empty record and deletes it again, so the version that cdkd wrote last has no resources.
-        let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
+        let removed =
+            LostRecord { key: key.clone(), loss: Loss::Missing, current: None, restorable_version: None };
         // The closure is asked whether a resource is in another stack. An empty record has no resource to ask about.
         let empty_record = RestoredRecord::by_accepting_current(&removed, |_| false)?;
         self.replace(&removed, &empty_record).await
@@ -227,7 +228,7 @@ impl<'a> LostRecords<'a> {
     /// last. In that case it fails. A missing record is not examined.
     ///
     /// A Lambda function that may not list S3 versions cannot check this, and gets the doubtful record.
-    pub(crate) async fn unless_replaced(
+    pub(crate) async fn unless_overwritten(
         self,
         key: &RecordKey,
         read: Result<Option<Loaded>>,
@@ -393,7 +394,7 @@ fn add_if_lost(
     let current = versions.current.as_ref().and_then(StoredVersion::record).cloned();
     let Some(lost) = lost::examine(key, versions, evidence) else { return current };
 
-    let last_written = lost.last_written.clone();
+    let last_written = lost.restorable_version.clone();
     lost_records.push(lost);
     last_written
 }

@@ -30,7 +30,7 @@ pub struct Loaded {
     /// The `ETag` of `{prefix}/{stack}/{region}/state.json`, or `None` if a legacy record was read instead.
     pub etag: Option<String>,
     /// The `ETag` of the legacy record, if that was read. The next write moves the record to the key with the region.
-    pub legacy: Option<String>,
+    pub legacy_etag: Option<String>,
     /// Whether somebody other than cdkd may have uploaded this record, for example from a backup
     /// ([`lost::may_be_foreign_upload`]). Only the S3 versions can confirm that; `lost_records.rs` reads them.
     pub(crate) is_doubtful: bool,
@@ -142,7 +142,7 @@ impl Records<'_> {
                 // cdkd stores a nonce in the metadata of each object that it writes. An upload by hand has none.
                 let has_nonce = object.nonce.is_some();
                 let is_doubtful = lost::may_be_foreign_upload(key, &record, object.last_modified, has_nonce);
-                return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None, is_doubtful }));
+                return Ok(Some(Loaded { record, etag: Some(object.etag), legacy_etag: None, is_doubtful }));
             }
 
             let legacy_key = key.legacy_state(&settings.prefix);
@@ -162,7 +162,7 @@ impl Records<'_> {
         if !is_in_region {
             return Ok(None);
         }
-        Ok(Some(Loaded { record, etag: None, legacy: Some(object.etag), is_doubtful: false }))
+        Ok(Some(Loaded { record, etag: None, legacy_etag: Some(object.etag), is_doubtful: false }))
     }
 
     /// Returns the region that the legacy record of a stack names. Returns `None` if there is no such record, or if it
@@ -260,18 +260,18 @@ impl Records<'_> {
         changes: &[Change],
         merged_record: &Record,
     ) -> Result<Vec<StackPath>> {
-        let removed = journal::removed_ids(merged_record, changes);
+        let removed = journal::removed_addresses(merged_record, changes);
         if removed.is_empty() {
             return Ok(Vec::new());
         }
-        let nested = self.nested(root).await?;
+        let nested = self.list_nested_keys(root).await?;
         let paths = nested.iter().filter_map(|key| StackPath::below(root, key));
         Ok(paths.filter(|path| removed.contains(&path.address())).collect())
     }
 
     /// Lists the keys of all stored records of stacks nested in `root`, at any depth. Unlike `tree`, it also finds a
     /// record that no parent lists.
-    pub async fn nested(self, root: &RecordKey) -> Result<Vec<RecordKey>> {
+    pub async fn list_nested_keys(self, root: &RecordKey) -> Result<Vec<RecordKey>> {
         let settings = &self.state.settings;
         // The name of a nested stack begins with that of its root and a `~`, such as `App~Network`.
         let key_prefix = format!("{}/{}~", settings.prefix, root.stack);

@@ -190,7 +190,7 @@ impl<'a> Revisions<'a> {
         kept_entries: &[EntryKey],
         expired_keys: &[String],
     ) -> bool {
-        let is_part_of_history = history::owner(object_key, self.prefix).is_some();
+        let is_part_of_history = history::stack_and_object_name(object_key, self.prefix).is_some();
         if is_part_of_history {
             return !expired_keys.iter().any(|expired_key| expired_key == object_key);
         }

@@ -83,7 +83,7 @@ impl RunsBucket {
     /// Returns when the run was last [cancelled](run::cancellation), if it was. A failed check is only logged, because
     /// it must not fail the run, and the next check follows soon.
     pub async fn cancelled_at(&self, run: &Run) -> Option<Timestamp> {
-        let marker = run::cancellation::marker(&run.name);
+        let marker = run::cancellation::marker_key(&run.name);
         match self.aws.store.head(&self.settings.uploads_bucket(), &marker).await {
             Ok(found) => found.map(|object| object.modified),
             Err(error) => {
@@ -117,7 +117,7 @@ fn part_name<D: Document>(part: &str) -> String {
 impl RunDocuments<'_> {
     /// Reads the document about the whole run that an earlier step has written.
     pub async fn read<D: Document + 'static>(&self) -> Result<Rc<D>> {
-        let key = self.run.document(D::NAME);
+        let key = self.run.document_key(D::NAME);
         let digest = self.run.documents.get(D::NAME);
         if let Some(cached) = self.cached() {
             return Ok(cached);
@@ -188,7 +188,7 @@ impl RunDocuments<'_> {
     pub async fn foreign_exports(&self, region: &Region) -> Result<Option<ForeignExports>> {
         let name = ForeignExports::name(region);
         let Some(digest) = self.run.documents.get(&name) else { return Ok(None) };
-        self.read_at(&self.run.document(&name), Some(digest)).await.map(Some)
+        self.read_at(&self.run.document_key(&name), Some(digest)).await.map(Some)
     }
 
     /// Reads the document about a stack that an earlier step has written.
@@ -198,7 +198,7 @@ impl RunDocuments<'_> {
 
     /// Reads a document about a stack by its name, because there may be several of this type.
     pub async fn read_named<D: Document>(&self, stack: &StackRef, name: &str) -> Result<D> {
-        self.read_at(&self.run.stack_document(&stack.key(), name), stack.documents.get(name)).await
+        self.read_at(&self.run.stack_document_key(&stack.key(), name), stack.documents.get(name)).await
     }
 
     async fn read_at<D: Document>(&self, key: &str, digest: Option<&Digest>) -> Result<D> {
@@ -226,7 +226,7 @@ impl RunDocuments<'_> {
     async fn read_ahead(&self, stack: &StackRef, is_wanted: fn(&str) -> bool) {
         let stack_key = stack.key();
         let names = stack.documents.keys().filter(|name| is_wanted(name));
-        let prefetches = names.map(|name| self.prefetch(self.run.stack_document(&stack_key, name)));
+        let prefetches = names.map(|name| self.prefetch(self.run.stack_document_key(&stack_key, name)));
         futures::join!(concurrently(UNLIMITED, prefetches), self.read_config_and_templates_ahead(&stack_key));
     }
 
@@ -236,7 +236,7 @@ impl RunDocuments<'_> {
             return self.read_templates_ahead(&config, stack_key).await;
         }
 
-        let object_key = self.run.document(RunConfig::NAME);
+        let object_key = self.run.document_key(RunConfig::NAME);
         let Ok(body) = self.read_body(&object_key).await else { return };
         let config: Result<RunConfig> =
             run::read(&object_key, &body, self.run.documents.get(RunConfig::NAME));
@@ -247,7 +247,7 @@ impl RunDocuments<'_> {
         }
     }
 
-    /// Prefetches the templates of a stack. Errors are ignored, because `inputs` reads again what has not arrived, and
+    /// Prefetches the templates of a stack. Errors are ignored, because `read_inputs` reads again what has not arrived, and
     /// reports the error then.
     pub async fn read_templates_ahead(&self, config: &RunConfig, key: &RecordKey) {
         let Ok(StackConfig { templates, .. }) = config.deploy().and_then(|task| task.stack(key)) else {
@@ -296,7 +296,7 @@ impl RunDocuments<'_> {
     ///
     /// Fails as [`run::read_own`].
     pub async fn read_earlier_try<D: Document>(&self, stack: &StackRef) -> Result<Option<(D, StackRef)>> {
-        let key = self.run.stack_document(&stack.key(), D::NAME);
+        let key = self.run.stack_document_key(&stack.key(), D::NAME);
         let Some(body) = self.read_body_if_any(&key).await? else { return Ok(None) };
         let digest = Digest::compute(&body);
         let document = run::read_own(&key, &body, self.run)?;
@@ -308,7 +308,7 @@ impl RunDocuments<'_> {
     ///
     /// Fails as [`run::read_own`].
     pub async fn read_own<D: Document>(&self) -> Result<Option<D>> {
-        self.read_own_at(&self.run.document(D::NAME)).await
+        self.read_own_at(&self.run.document_key(D::NAME)).await
     }
 
     /// Reads the document about a stack that this execution has written, as [`Self::read_own`].
@@ -319,7 +319,7 @@ impl RunDocuments<'_> {
     /// Reads a document about a stack by its name, as [`Self::read_own`], because there may be several of this
     /// type.
     pub async fn read_own_named<D: Document>(&self, key: &RecordKey, name: &str) -> Result<Option<D>> {
-        self.read_own_at(&self.run.stack_document(key, name)).await
+        self.read_own_at(&self.run.stack_document_key(key, name)).await
     }
 
     async fn read_own_at<D: Document>(&self, key: &str) -> Result<Option<D>> {
@@ -330,19 +330,19 @@ impl RunDocuments<'_> {
     /// Writes a document about the whole run. Returns the run with the document's digest, for the payload of the next
     /// step.
     pub async fn write<D: Document>(&self, document: &D) -> Result<Run> {
-        let digest = self.put(&self.run.document(D::NAME), document).await?;
+        let digest = self.put(&self.run.document_key(D::NAME), document).await?;
         Ok(self.run.clone().with_document(D::NAME, digest))
     }
 
     /// Writes one of several documents of the same type about the whole run. Returns its digest, and does not add it to
     /// the run, because many digests would make the payload too large.
     pub async fn write_part<D: Document>(&self, part: &str, document: &D) -> Result<Digest> {
-        self.put(&self.run.document(&part_name::<D>(part)), document).await
+        self.put(&self.run.document_key(&part_name::<D>(part)), document).await
     }
 
     /// Reads one of several documents of a type that an earlier step has written.
     pub async fn read_part<D: Document>(&self, part: &str, digest: &Digest) -> Result<D> {
-        self.read_at(&self.run.document(&part_name::<D>(part)), Some(digest)).await
+        self.read_at(&self.run.document_key(&part_name::<D>(part)), Some(digest)).await
     }
 
     /// Reads a document about the whole run that is stored under a new name for each change, `{NAME}-{digest}.json`.
@@ -350,12 +350,12 @@ impl RunDocuments<'_> {
     pub(crate) async fn read_by_digest<D: Document>(&self) -> Result<D> {
         let digest = self.run.documents.get(D::NAME);
         let part = digest.map(Digest::to_string).unwrap_or_default();
-        self.read_at(&self.run.document(&part_name::<D>(&part)), digest).await
+        self.read_at(&self.run.document_key(&part_name::<D>(&part)), digest).await
     }
 
     /// Reads one of several documents of a type that this execution has written, as [`Self::read_own`].
     pub async fn read_own_part<D: Document>(&self, part: &str) -> Result<Option<D>> {
-        self.read_own_at(&self.run.document(&part_name::<D>(part))).await
+        self.read_own_at(&self.run.document_key(&part_name::<D>(part))).await
     }
 
     /// Writes the exports that CloudFormation has in a region. Returns the run with the digest of the
@@ -366,7 +366,7 @@ impl RunDocuments<'_> {
         exports: &ForeignExports,
     ) -> Result<Run> {
         let name = ForeignExports::name(region);
-        let digest = self.put(&self.run.document(&name), exports).await?;
+        let digest = self.put(&self.run.document_key(&name), exports).await?;
         Ok(self.run.clone().with_document(&name, digest))
     }
 
@@ -382,7 +382,7 @@ impl RunDocuments<'_> {
         name: &str,
         document: &D,
     ) -> Result<StackRef> {
-        let digest = self.put(&self.run.stack_document(&stack.key(), name), document).await?;
+        let digest = self.put(&self.run.stack_document_key(&stack.key(), name), document).await?;
         Ok(stack.clone().with_document(name, digest))
     }
 
@@ -406,14 +406,14 @@ impl RunDocuments<'_> {
     /// because the digest is then computed from the stored bytes.
     ///
     /// Returns the document to use, and `stack` with its digest. Fails as [`run::read_own`].
-    pub async fn write_once<D: Document>(
+    pub async fn write_or_merge<D: Document>(
         &self,
         stack: &StackRef,
         name: &str,
         document: D,
         merge: impl FnOnce(D, D) -> (D, bool),
     ) -> Result<(D, StackRef)> {
-        let key = self.run.stack_document(&stack.key(), name);
+        let key = self.run.stack_document_key(&stack.key(), name);
         let (body, digest) = run::write(&document);
         let is_first_try = self.put_body(&key, body, Condition::Absent).await?;
         if is_first_try {
@@ -441,7 +441,7 @@ impl RunDocuments<'_> {
     }
 
     /// Reads the templates of a stack. The result also has the settings of the stack from `config`.
-    pub fn inputs<'f>(
+    pub fn read_inputs<'f>(
         &'f self,
         config: &'f RunConfig,
         key: &'f RecordKey,
@@ -461,15 +461,17 @@ impl RunDocuments<'_> {
     }
 
     /// Reads a stack with the plan that `resolve` has made. `stack_id` is its `AWS::StackId`.
-    pub async fn planned(
+    pub async fn read_planned_stack(
         &self,
         config: &RunConfig,
         stack: &StackRef,
         stack_id: &str,
     ) -> Result<PlannedStack> {
         let key = stack.key();
-        let (plan, inputs) =
-            futures::try_join!(self.read_of::<PlanDocument>(stack), Box::pin(self.inputs(config, &key)))?;
+        let (plan, inputs) = futures::try_join!(
+            self.read_of::<PlanDocument>(stack),
+            Box::pin(self.read_inputs(config, &key))
+        )?;
         PlannedStack::new(plan.into_plan(), inputs, &self.runs.settings.account, stack_id)
     }
 }

@@ -94,16 +94,16 @@ pub struct Session {
     pub nonce: String,
     /// The journal as this invocation found it on entering. It never changes, and shows what earlier invocations have
     /// left unfinished.
-    pub found: Journal,
+    pub found_journal: Journal,
     /// Appends the entries of this invocation to the journal, and renews its fence.
     pub journal: Rc<Writer>,
     /// The value of `AWS::StackId`.
     pub stack_id: String,
     lease: Lease,
-    /// The records that were read while the stack was entered. The first call of `record` takes them, which saves a
+    /// The records that were read while the stack was entered. The first call of `read_records` takes them, which saves a
     /// read. Later calls read from S3.
     records_read_on_entry: RefCell<Option<StackRecordStore>>,
-    /// Whether the stack should have a stored record. If it has none, `record` then checks whether somebody has deleted
+    /// Whether the stack should have a stored record. If it has none, `read_records` then checks whether somebody has deleted
     /// it. `false` does not mean that the stack is new, but only that this step does not know.
     expects_record: bool,
 }
@@ -242,8 +242,8 @@ impl Session {
 
         let stack = StackRef { nonce: Some(taken.nonce), ..StackRef::from(key) };
         Self::work_and_close(invocation, run, &stack, async |session| {
-            if !session.found.changes.is_empty() {
-                session.record().await?.save().await?;
+            if !session.found_journal.changes.is_empty() {
+                session.read_records().await?.save().await?;
             }
             // `work_and_close` keeps the lock after an error. The result is wrapped in `Ok`, so that the stack is
             // unlocked even if `work` fails.
@@ -298,13 +298,13 @@ impl Session {
         let stacks = config.map(|config| config.stacks()).unwrap_or_default();
         let renewals = stacks.into_iter().filter(|stack| *stack != self.key).map(|key| async move {
             let effects = LockAndJournal { invocation: &self.invocation, key: &key };
-            let _held = drive(&effects, Hold::by_run(key.clone(), self.run.execution.clone())).await;
+            let _held = drive(&effects, Hold::for_other_stack(key.clone(), self.run.execution.clone())).await;
         });
         concurrently(CONCURRENT_STACKS, renewals).await;
     }
 
     /// Does the first work on a stack whose lock the run has just taken. See
-    /// [`TakeOver`](cdkd_core::protocol::fence::TakeOver). `work` also gets the result of `record`. `stack_id` is the
+    /// [`TakeOver`](cdkd_core::protocol::fence::TakeOver). `work` also gets the result of `read_records`. `stack_id` is the
     /// `AWS::StackId` for a stack that has none yet. Returns the same as [`Session::work_on`].
     ///
     /// Fails with the errors of `work`. If this invocation has created the journal, it is then removed again.
@@ -319,7 +319,7 @@ impl Session {
         let lease = new_lease(invocation, run, key.clone(), taken.nonce.clone(), stack_id)?;
         let entered_stack = entering::take_over(invocation, &lease, taken).await?;
         let session = Self::new(invocation, run, lease, entered_stack);
-        let records = session.record().await?;
+        let records = session.read_records().await?;
         let work_result =
             while_renewing_leases(std::slice::from_ref(&session), Box::pin(work(&session, records))).await?;
         if work_result.is_ok() {
@@ -341,24 +341,24 @@ impl Session {
             stack_id: found.stack_id.clone().unwrap_or_else(|| lease.stack_id.clone()),
             journal: Rc::new(Writer::new(invocation, lease.clone(), journal_with_own_fence, next, fence_end)),
             records_read_on_entry: RefCell::new(records),
-            found,
+            found_journal: found,
             lease,
             expects_record: false,
         }
     }
 
-    /// Returns the records of the stack and its nested stacks, with the changes in `found` applied to them. Changes
+    /// Returns the records of the stack and its nested stacks, with the changes in `found_journal` applied to them. Changes
     /// that this invocation has appended to the journal since are not applied.
     ///
     /// Fails if somebody has overwritten a record during the run, or has deleted a record that should exist. Otherwise
     /// the next save after such a delete would store only the resources of this run, as if they were the whole stack.
-    pub async fn record(&self) -> Result<StackRecordStore> {
+    pub async fn read_records(&self) -> Result<StackRecordStore> {
         self.checked_record(self.expects_record).await
     }
 
-    /// Does the same as [`Session::record`], but always checks whether a missing record is lost. This is for a step
+    /// Does the same as [`Session::read_records`], but always checks whether a missing record is lost. This is for a step
     /// that does not know whether the stack had a record when the run began.
-    pub async fn record_checking_absence(&self) -> Result<StackRecordStore> {
+    pub async fn read_records_checking_absence(&self) -> Result<StackRecordStore> {
         let may_have_had_record = true;
         self.checked_record(may_have_had_record).await
     }
@@ -368,7 +368,7 @@ impl Session {
     async fn checked_record(&self, may_have_had_record: bool) -> Result<StackRecordStore> {
         let mut records = match self.records_read_on_entry.take() {
             Some(records) => records,
-            None => StackRecordStore::open(&self.invocation, &self.key, &self.found.changes).await?,
+            None => StackRecordStore::open(&self.invocation, &self.key, &self.found_journal.changes).await?,
         };
         let may_be_deleted = may_have_had_record && records.stored(&StackPath::ROOT).is_none();
         if records.is_doubtful || may_be_deleted {
@@ -441,7 +441,7 @@ impl Session {
     /// Ends the work of an invocation that has changed nothing. If it has created the journal, the journal is
     /// removed.
     async fn leave_unchanged(&self) -> Result<()> {
-        let did_journal_exist = self.found.next > 0;
+        let did_journal_exist = self.found_journal.next_number > 0;
         if did_journal_exist {
             return self.journal.append(vec![self.end_entry()]).await;
         }

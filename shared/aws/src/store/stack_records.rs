@@ -103,7 +103,7 @@ impl StackRecordStore {
         let is_doubtful = tree.is_doubtful();
         let mut stored = BTreeMap::new();
         let mut etags_by_path = BTreeMap::new();
-        for (path, Loaded { record, etag, legacy, .. }) in tree.0 {
+        for (path, Loaded { record, etag, legacy_etag: legacy, .. }) in tree.0 {
             etags_by_path.insert(path.clone(), RecordEtags { etag, legacy });
             stored.insert(path, record);
         }

@@ -38,7 +38,7 @@ impl ReleasedStack<'_> {
 
         // In this form of the app's template, nested stacks keep the `TemplateURL` with which they were imported. Its
         // metadata names the inline policies whose temporary copies have to be deleted after the update.
-        let app_template = deployed.template_after(&template);
+        let app_template = deployed.final_template(&template);
         // After a failed update, CloudFormation has already created some of the inline policies, so they are not set aside again.
         let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
         let policies_to_set_aside = if has_failed { &[] } else { deployed.policies.as_slice() };
@@ -49,8 +49,8 @@ impl ReleasedStack<'_> {
     /// one resource of each helper stack.
     async fn import_from_other_stacks(&self, deployed: &Deployed, template: &mut Value) -> Result<()> {
         let mut resources_to_import = Vec::new();
-        // `missing` leaves out what an earlier attempt has already imported.
-        for moved in deployed.missing(template) {
+        // `moved_not_yet_imported` leaves out what an earlier attempt has already imported.
+        for moved in deployed.moved_not_yet_imported(template) {
             let source_stack = self.client.released_stack(&self.region, &moved.stack);
             let mut resource = moved.resource.clone();
             let mut definition = moved.definition.clone();

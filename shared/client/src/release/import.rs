@@ -34,7 +34,7 @@ impl ReleasedStack<'_> {
         // CloudFormation refuses an import without resources, so the stack is then created, or updated if it is a proxy
         // stack. `Target::with_proxy_content` has copied the *owner* of a proxy stack, the state prefix of its
         // installation, into `template`. No other template names one.
-        let is_proxy_stack = proxy::owner(template).is_some();
+        let is_proxy_stack = proxy::owner_prefix(template).is_some();
         let kind = if !resources.is_empty() {
             ChangeSetKind::Import(resources)
         } else if is_proxy_stack {
@@ -90,8 +90,8 @@ impl ReleasedStack<'_> {
             _ => Value::Null,
         };
         // Only a proxy stack has an owner in its template.
-        let Some(owner_prefix) = proxy::owner(&template) else { return self.delete().await };
-        // There is nothing to undo if the proxy stack has imported nothing. Unlike `owner`, `is_proxy` holds only in
+        let Some(owner_prefix) = proxy::owner_prefix(&template) else { return self.delete().await };
+        // There is nothing to undo if the proxy stack has imported nothing. Unlike `owner_prefix`, `is_proxy` holds only in
         // that case.
         if proxy::is_proxy(&template) {
             return Ok(());

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_core::name::{Account, RecordKey};
-use cdkd_core::provider::located;
+use cdkd_core::provider::with_account_and_region;
 use cdkd_core::release::{self, AddedStatements, Deployed, HandBack, Observed};
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::Record;
@@ -89,8 +89,8 @@ impl Client {
         key: &RecordKey,
         resource: &Resource,
     ) -> Result<Option<Value>> {
-        // The identifier on record may have `*` or a mask instead of the region and the account. `located` fills them in.
-        let identifier = located(&resource.identifier, account, &key.region);
+        // The identifier on record may have `*` or a mask instead of the region and the account. `with_account_and_region` fills them in.
+        let identifier = with_account_and_region(&resource.identifier, account, &key.region);
         let input = json!({ "TypeName": resource.type_name, "Identifier": identifier });
         let action = "CloudApiService.GetResource";
 

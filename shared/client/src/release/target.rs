@@ -57,7 +57,7 @@ impl Target<'_> {
     pub async fn check(&self, plan: &HandBack) -> Result<()> {
         let stack = &self.stack;
         // Only the template of a proxy stack names an *owner*: the state prefix of its installation.
-        if proxy::owner(&self.template).is_some() {
+        if proxy::owner_prefix(&self.template).is_some() {
             return self.check_proxy_exports(plan).await;
         }
         if self.is_new || self.has_imported() {
@@ -104,7 +104,7 @@ impl Target<'_> {
 
     /// Adds to an import template what a proxy stack has to keep: its exports, and any resources that an adoption left in it.
     fn with_proxy_content(&self, template: &Value) -> Value {
-        let Some(owner_prefix) = proxy::owner(&self.template) else { return template.clone() };
+        let Some(owner_prefix) = proxy::owner_prefix(&self.template) else { return template.clone() };
         let with_exports = Proxy::from_template(&self.template).template_with(owner_prefix, template);
         UnadoptedResources::from_template(&self.template)
             .add_to_import(with_exports, &self.processed_template)

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use aws_sdk_s3::primitives::DateTime;
 use cdkd_core::Code;
-use cdkd_core::assembly::archive::parts::{PARTS_FILE, Parts, ZipObject, worth_a_part};
+use cdkd_core::assembly::archive::parts::{PARTS_FILE, Parts, ZipObject, assets_with_own_part};
 use cdkd_core::format;
 use flate2::Crc;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -40,7 +40,7 @@ struct PartLookup {
 impl Assembly {
     /// Returns the files of the main archive, and each large asset with its path. An asset is held in an `Assembly` of
     /// its own, so that it gets its key and its zip in the same way. The smallest assets stay in the main archive as
-    /// long as they fit together (`worth_a_part`), and all others count as large.
+    /// long as they fit together (`assets_with_own_part`), and all others count as large.
     fn split(&self) -> (Self, Vec<(String, Self)>) {
         let mut assets: BTreeMap<&str, Self> = BTreeMap::new();
         let mut rest = Self { files: BTreeMap::new(), app: self.app.clone() };
@@ -54,7 +54,8 @@ impl Assembly {
             destination.files.insert(name.clone(), file.clone());
         }
 
-        let large_asset_paths = worth_a_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
+        let large_asset_paths =
+            assets_with_own_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
         let mut parts = Vec::new();
         for path in large_asset_paths {
             if let Some(asset) = assets.remove(path) {

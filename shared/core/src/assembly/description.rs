@@ -103,14 +103,14 @@ impl StackDescription {
     }
 
     /// Whether the stack policy of the stack or of a nested stack denies `Update:Modify` for some resource.
-    pub fn has_frozen_resources(&self) -> bool {
+    pub fn denies_updates_in_place(&self) -> bool {
         !stack_policy::ids_denied_modify(&self.policy, &self.template).is_empty()
-            || self.nested.values().any(Self::has_frozen_resources)
+            || self.nested.values().any(Self::denies_updates_in_place)
     }
 
     /// Returns the ARNs of the stack and of its nested stacks, parents first.
-    pub fn ids(&self) -> Vec<String> {
-        let nested = self.nested.values().flat_map(Self::ids);
+    pub fn stack_arns(&self) -> Vec<String> {
+        let nested = self.nested.values().flat_map(Self::stack_arns);
         std::iter::once(self.stack_id.clone()).chain(nested).collect()
     }
 
@@ -139,7 +139,7 @@ impl StackDescription {
     }
 
     /// Returns the nested stack at a path, or this stack for the root path.
-    pub fn at(&mut self, path: &StackPath) -> Option<&mut Self> {
+    pub fn stack_at_mut(&mut self, path: &StackPath) -> Option<&mut Self> {
         path.segments().try_fold(self, |stack, logical_id| stack.nested.get_mut(logical_id.as_str()))
     }
 
@@ -268,12 +268,12 @@ fn reads_of_kept_outputs(adopted: &BTreeMap<RecordKey, AdoptedStack>) -> Vec<For
 
 /// Selects from stacks that exist, in the same way as from the stacks of an app, and orders them by their references.
 pub fn select(request: Request, stacks: &BTreeMap<RecordKey, StackDescription>) -> Result<Selection> {
-    let files = assembly(&request.account, stacks);
+    let files = assembly_files(&request.account, stacks);
     AssemblyReader::read(request, |path| files.get(path).cloned())
 }
 
 /// Returns the files that a cloud assembly with these stacks would have. They are only held in memory.
-pub(crate) fn assembly(
+pub(crate) fn assembly_files(
     account: &Account,
     stacks: &BTreeMap<RecordKey, StackDescription>,
 ) -> BTreeMap<String, Vec<u8>> {
@@ -415,7 +415,7 @@ mod tests {
         let ids = parent.adopted();
         assert_eq!((ids.stack_id.as_str(), &ids.resources["Child~Q"]), ("arn:stack", &"https://q".into()));
 
-        let files = assembly(&"123456789012".parse().unwrap(), &BTreeMap::from([(key("P"), parent)]));
+        let files = assembly_files(&"123456789012".parse().unwrap(), &BTreeMap::from([(key("P"), parent)]));
         let read = |name: &str| serde_json::from_slice::<Value>(&files[name]).unwrap();
         let artifact = &read("manifest.json")["artifacts"]["P"]["properties"];
         assert_eq!(

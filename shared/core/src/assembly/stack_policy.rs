@@ -75,7 +75,7 @@ pub fn ids_denied_replace_or_delete(policy: &str, template: &Value) -> Vec<Strin
 /// A policy has a maximum length, which a stack with hundreds of protected resources can exceed. The ids are then
 /// shortened to patterns, such as `Orders*` for `OrdersTable4A7E3555`, but no more than necessary. No pattern may match
 /// one of the `unprotected` ids. Returns `None` if even the shortest such patterns do not fit.
-pub(crate) fn protecting(protected: &[&str], unprotected: &[&str]) -> Option<String> {
+pub(crate) fn policy_protecting(protected: &[&str], unprotected: &[&str]) -> Option<String> {
     let minimum_lengths: Vec<usize> =
         protected.iter().map(|id| unique_prefix_length(id, unprotected)).collect();
     let longest_id_length = protected.iter().map(|id| id.len()).max().unwrap_or(0);
@@ -249,7 +249,7 @@ mod tests {
 
         for count in [1, 330, 500] {
             let (wanted, others) = ids.split_at(count);
-            let policy = protecting(wanted, others).unwrap();
+            let policy = policy_protecting(wanted, others).unwrap();
             assert!(policy.len() <= LONGEST_POLICY);
             assert_eq!(ids_denied_replace_or_delete(&policy, &json!({ "Resources": resources })), wanted);
         }

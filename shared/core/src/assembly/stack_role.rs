@@ -14,7 +14,7 @@ pub fn is_allowed(role: &RoleArn, allowed: &[String]) -> bool {
 
 impl SelectedStack {
     /// Returns the role that the app names for CloudFormation, if the installation allows it.
-    pub fn role(&self, allowed: &[String]) -> Option<RoleArn> {
+    pub fn allowed_role(&self, allowed: &[String]) -> Option<RoleArn> {
         let role: RoleArn = self.named_role()?.parse().ok()?;
         is_allowed(&role, allowed).then_some(role)
     }
@@ -22,7 +22,7 @@ impl SelectedStack {
     /// Returns a warning if the app has chosen a role that the installation does not allow. The execution role of `cdk bootstrap` gets no
     /// warning, because every app names it by default.
     pub fn role_warning(&self, allowed: &[String]) -> Option<String> {
-        if self.role(allowed).is_some() {
+        if self.allowed_role(allowed).is_some() {
             return None;
         }
         let named = self.named_role()?;
@@ -56,7 +56,7 @@ mod tests {
 
     use serde_json::json;
 
-    use crate::assembly::description::{StackDescription, assembly};
+    use crate::assembly::description::{StackDescription, assembly_files};
     use crate::assembly::input::StackValues;
     use crate::assembly::{AssemblyReader, Request};
     use crate::references::testing::key;
@@ -78,7 +78,7 @@ mod tests {
             let account = "123456789012".parse().unwrap();
             let described =
                 StackDescription { template: json!({}), role: named.clone(), ..StackDescription::default() };
-            let files = assembly(&account, &BTreeMap::from([(key.clone(), described)]));
+            let files = assembly_files(&account, &BTreeMap::from([(key.clone(), described)]));
             let request = Request {
                 stacks: Vec::new(),
                 exclusively: false,
@@ -92,7 +92,7 @@ mod tests {
                 AssemblyReader::read(request, |path| files.get(path).cloned()).unwrap().stacks.remove(0);
             let allowed = [allowed.to_owned()];
             assert_eq!(
-                (stack.role(&allowed).is_some(), stack.role_warning(&allowed).is_some()),
+                (stack.allowed_role(&allowed).is_some(), stack.role_warning(&allowed).is_some()),
                 (is_used, warns),
                 "{named:?}"
             );

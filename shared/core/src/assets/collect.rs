@@ -360,7 +360,7 @@ mod tests {
             assert_eq!(error.code(), code);
             assert!(error.message().contains(named), "{error}");
             assert!(error.hint_text().unwrap().contains(remedy), "{error:?}");
-            assert_eq!(error.where_().unwrap().stack.as_deref(), Some("S"));
+            assert_eq!(error.template_location().unwrap().stack.as_deref(), Some("S"));
         }
     }
 

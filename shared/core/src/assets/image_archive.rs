@@ -140,7 +140,7 @@ impl Default for Scan {
 
 impl Scan {
     /// Returns the range of the archive to supply next, or `None` if the scan is complete.
-    pub fn wanted(&self) -> Option<Range<u64>> {
+    pub fn wanted_range(&self) -> Option<Range<u64>> {
         match &self.next {
             NextRead::Header(at) => Some(*at..at + TAR_BLOCK_SIZE),
             NextRead::Extension { content, .. } => Some(content.clone()),
@@ -159,7 +159,7 @@ impl Scan {
     /// Fails with `InvalidAssembly` if the archive is damaged or ends early, and with `AssetTooLarge` if it has too many
     /// files or documents.
     pub fn supply(&mut self, bytes: &[u8]) -> Result<()> {
-        let wanted_length = self.wanted().map_or(0, |range| range.end - range.start);
+        let wanted_length = self.wanted_range().map_or(0, |range| range.end - range.start);
         // Two empty blocks usually mark the end of a tar, but an archive may lack them. So the scan is also complete if
         // there are no bytes where the next header would begin.
         if bytes.is_empty() && matches!(self.next, NextRead::Header(_)) {
@@ -493,7 +493,7 @@ pub struct Blob {
 
 /// A blob or manifest that was published.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
+pub struct PublishedPart {
     pub digest: String,
     pub size: u64,
 }
@@ -501,7 +501,7 @@ pub struct Published {
 impl Manifest {
     /// Returns the manifest to send to the registry. `published` has the digest and the size with which each of `parts`
     /// was published, in the order of `parts`.
-    pub fn to_bytes(&self, published: &[Published]) -> Vec<u8> {
+    pub fn to_bytes(&self, published: &[PublishedPart]) -> Vec<u8> {
         let mut document = self.document.clone();
         let is_changed = match &self.parts {
             Parts::Blobs(blobs) => update_image(&mut document, blobs, published),
@@ -515,7 +515,7 @@ impl Manifest {
 }
 
 /// Makes the manifest of an image refer to its blobs as they were published. Returns whether a digest has changed.
-fn update_image(manifest: &mut Value, blobs: &[Blob], published: &[Published]) -> bool {
+fn update_image(manifest: &mut Value, blobs: &[Blob], published: &[PublishedPart]) -> bool {
     let mut is_changed = false;
     for (index, (blob, part)) in blobs.iter().zip(published).enumerate() {
         // The first blob is the configuration, and the others are the layers.
@@ -532,7 +532,7 @@ fn update_image(manifest: &mut Value, blobs: &[Blob], published: &[Published]) -
 }
 
 /// Makes an index list only the manifests that were published, with their new digests. Returns whether the list has changed.
-fn update_index(index: &mut Value, children: &[(usize, Manifest)], published: &[Published]) -> bool {
+fn update_index(index: &mut Value, children: &[(usize, Manifest)], published: &[PublishedPart]) -> bool {
     let listed_descriptors = index["manifests"].as_array().cloned().unwrap_or_default();
     let mut kept_descriptors = Vec::new();
     let mut is_changed = false;
@@ -548,7 +548,7 @@ fn update_index(index: &mut Value, children: &[(usize, Manifest)], published: &[
 }
 
 /// Makes a descriptor refer to a part as it was published. Returns whether its digest has changed.
-fn update_descriptor(descriptor: &mut Value, part: &Published) -> bool {
+fn update_descriptor(descriptor: &mut Value, part: &PublishedPart) -> bool {
     if descriptor["digest"] == part.digest.as_str() {
         return false;
     }
@@ -670,7 +670,7 @@ mod tests {
     fn scan(archive: &[u8]) -> Result<Scan> {
         let mut scan = Scan::default();
         let mut position = 0;
-        while let Some(range) = scan.wanted() {
+        while let Some(range) = scan.wanted_range() {
             assert!(range.start >= position, "the archive may be a stream");
             position = range.end;
             let at = |offset: u64| usize::try_from(offset).unwrap().min(archive.len());
@@ -752,7 +752,7 @@ mod tests {
         );
 
         let published = ["sha256:c", "sha256:1", "sha256:1", "sha256:3"]
-            .map(|digest| Published { digest: digest.into(), size: 7 });
+            .map(|digest| PublishedPart { digest: digest.into(), size: 7 });
         let written: Value = serde_json::from_slice(&manifest.to_bytes(&published)).unwrap();
         let layer = |digest: &str| json!({"mediaType": DOCKER_LAYER, "digest": digest, "size": 7});
         assert_eq!(written["layers"], json!([layer("sha256:1"), layer("sha256:1"), layer("sha256:3")]));
@@ -784,7 +784,7 @@ mod tests {
                 (compressed, compressed.is_some())
             );
 
-            let published = |digest: String| Published { digest, size: 9 };
+            let published = |digest: String| PublishedPart { digest, size: 9 };
             if compressed.is_none() {
                 assert_eq!(found.to_bytes(&[published(digest(config)), published(digest(layer))]), manifest);
             } else {
@@ -826,11 +826,11 @@ mod tests {
         };
         let published = |manifest: &Manifest| match &manifest.parts {
             Parts::Children(children) => {
-                let published: Vec<Published> = children
+                let published: Vec<PublishedPart> = children
                     .iter()
                     .map(|(_, child)| {
                         let bytes = child.original.clone().unwrap();
-                        Published { digest: digest(&bytes), size: bytes.len() as u64 }
+                        PublishedPart { digest: digest(&bytes), size: bytes.len() as u64 }
                     })
                     .collect();
                 (published.len(), manifest.to_bytes(&published) == index)

@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(error.code(), Code::UnsupportedAsset);
         assert!(error.message().contains("`Api/Image`"), "{error}");
         assert!(error.hint_text().unwrap().contains("TarballImageAsset"));
-        assert_eq!(error.where_().unwrap().stack.as_deref(), Some("S"));
+        assert_eq!(error.template_location().unwrap().stack.as_deref(), Some("S"));
 
         let nowhere = json!({"i": {"source": {"directory": "image"}, "destinations": {
             "d": {"repositoryName": "r", "imageTag": "t", "region": "no region"},

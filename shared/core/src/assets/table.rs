@@ -214,7 +214,7 @@ impl AssetRedirections {
     /// changes the key (requirement A9).
     ///
     /// `region` is the region of the destination, if the manifest names one.
-    pub fn address(&self, bucket: &str, key: &str, region: Option<&str>) -> (String, String) {
+    pub fn bucket_and_key(&self, bucket: &str, key: &str, region: Option<&str>) -> (String, String) {
         (self.redirect_name(StorageKind::Bucket, bucket, region), self.fill_placeholders(key))
     }
 
@@ -523,7 +523,7 @@ mod tests {
             location.here(),
             Some(&storage()),
         );
-        let (bucket, key) = table.address(bucket, "pre/fix/k.zip", region);
+        let (bucket, key) = table.bucket_and_key(bucket, "pre/fix/k.zip", region);
         assert_eq!(key, "pre/fix/k.zip");
         assert_eq!(table.is_empty(), bucket != storage().bucket, "{bucket}");
         bucket
@@ -626,7 +626,7 @@ mod tests {
                 Some(&storage()),
             );
             let to = &manifest.files["a"].destinations["d"];
-            let (bucket, key) = table.address(&to.bucket, &to.key, to.access.region.as_deref());
+            let (bucket, key) = table.bucket_and_key(&to.bucket, &to.key, to.access.region.as_deref());
             assert_eq!((bucket == ours, key), (expected.is_some(), to.key.clone()), "{destination}");
         }
         // BootstraplessSynthesizer has no asset manifest.
@@ -687,7 +687,7 @@ mod tests {
             None,
         );
         assert!(table.is_empty());
-        let address = table.address(bucket, "k", None);
+        let address = table.bucket_and_key(bucket, "k", None);
         assert_eq!(address, ("cdk-hnb659fds-assets-123456789012-eu-west-1".to_owned(), "k".to_owned()));
         let named = json!({"Bucket": address.0});
         assert_eq!(table.audit(&named), []);

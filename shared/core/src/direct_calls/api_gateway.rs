@@ -17,7 +17,7 @@ use super::{Action, Calls, MARK, OrStop, Refusal, Stop, Timeout, handler_code, i
 use crate::resource_types::Service;
 
 /// How long a create waits for a busy API. It is as long as a throttled call is retried.
-pub(super) const BUSY: Timeout = Timeout {
+pub(super) const BUSY_TIMEOUT: Timeout = Timeout {
     minutes: 10,
     message: "API Gateway kept rejecting further changes for 10 minutes; try again later",
 };
@@ -102,7 +102,7 @@ impl MarkedType {
         input[self.description_field] = json!(marked_description);
 
         calls.begin_and_wait(
-            BUSY,
+            BUSY_TIMEOUT,
             |calls| self.find_or_create(calls, properties, input, &marked_description),
             |calls, id| {
                 calls.created_id = Some((self.identifier)(properties, id));

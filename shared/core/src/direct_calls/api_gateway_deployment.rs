@@ -7,7 +7,7 @@
 use serde_json::{Map, Value, json};
 
 use super::api_gateway::{GONE, MarkedType};
-use super::{Calls, Change, NOT_FOUND, OrStop, Refusal, ServiceType, Stop, parts, refused, text};
+use super::{Calls, Change, NOT_FOUND, OrStop, Refusal, ServiceType, Stop, identifier_parts, refused, text};
 use crate::resource_types::Service::ApiGateway;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -46,7 +46,7 @@ fn delete(calls: &mut Calls<'_>, identifier: &str) -> OrStop<()> {
     if calls.task.before.get("StageName").is_some() {
         return Err(Stop::ByCloudControl);
     }
-    let [id, api] = parts(identifier)?;
+    let [id, api] = identifier_parts(identifier)?;
     calls.call_tolerating(
         ApiGateway.idempotent("DeleteDeployment"),
         json!({ "restApiId": api, "deploymentId": id }),
@@ -64,7 +64,7 @@ pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<M
         return Err(Stop::ByCloudControl);
     }
 
-    let [api, stage] = parts(change.identifier)?;
+    let [api, stage] = identifier_parts(change.identifier)?;
     let patch = replacing_patch("/deploymentId", deployment);
     let input = json!({ "restApiId": api, "stageName": stage, "patchOperations": patch });
     match calls.call_or_refusal(ApiGateway.idempotent("UpdateStage"), input)? {

@@ -9,9 +9,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::api_gateway::{BUSY, GONE, create_in_place, is_busy, is_taken, parameters};
+use super::api_gateway::{BUSY_TIMEOUT, GONE, create_in_place, is_busy, is_taken, parameters};
 use super::checkpoint::NO_NOTE;
-use super::{Action, Calls, ExistenceCheck, OrStop, ServiceType, Stop, items, parts, pick, text};
+use super::{Action, Calls, ExistenceCheck, OrStop, ServiceType, Stop, identifier_parts, items, pick, text};
 use crate::json::{boolean, scalar};
 use crate::resource_types::Service::ApiGateway;
 
@@ -35,7 +35,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: None,
     delete: Some(|calls, identifier| {
-        let [api, resource, verb] = parts(identifier)?;
+        let [api, resource, verb] = identifier_parts(identifier)?;
         let input = json!({ "restApiId": api, "resourceId": resource, "httpMethod": verb });
         calls.call_tolerating(ApiGateway.idempotent("DeleteMethod"), input, GONE)
     }),
@@ -86,7 +86,7 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     // If API Gateway is busy half way, the method stays. Each poll then runs this function again, skips the first
     // closure, and sends all further requests again.
     calls.begin_and_wait(
-        BUSY,
+        BUSY_TIMEOUT,
         |calls| {
             create_in_place(calls, ApiGateway.action("PutMethod"), input.into(), |calls| {
                 find_own(calls, method)

@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::api_gateway::{GONE, create_in_place, list, parameters};
-use super::{Calls, ExistenceCheck, OrStop, ServiceType, parts, pick, text};
+use super::{Calls, ExistenceCheck, OrStop, ServiceType, identifier_parts, pick, text};
 use crate::resource_types::Service::ApiGateway;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -16,7 +16,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: None,
     delete: Some(|calls, identifier| {
-        let [api, id] = parts(identifier)?;
+        let [api, id] = identifier_parts(identifier)?;
         calls.call_tolerating(
             ApiGateway.idempotent("DeleteResource"),
             json!({ "restApiId": api, "resourceId": id }),

@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::api_gateway::{GONE, MarkedType, create_in_place, list};
-use super::{Calls, ExistenceCheck, OrStop, ServiceType, parts, pick, text};
+use super::{Calls, ExistenceCheck, OrStop, ServiceType, identifier_parts, pick, text};
 use crate::resource_types::Service::ApiGatewayV2;
 
 pub(super) const ROUTE: ServiceType = ServiceType {
@@ -26,7 +26,7 @@ pub(super) const ROUTE: ServiceType = ServiceType {
     create: Some(create_route),
     update: None,
     delete: Some(|calls, identifier| {
-        let [api, id] = parts(identifier)?;
+        let [api, id] = identifier_parts(identifier)?;
         calls.call_tolerating(
             ApiGatewayV2.idempotent("DeleteRoute"),
             json!({ "ApiId": api, "RouteId": id }),
@@ -70,7 +70,7 @@ pub(super) const INTEGRATION: ServiceType = ServiceType {
     }),
     update: None,
     delete: Some(|calls, identifier| {
-        let [api, id] = parts(identifier)?;
+        let [api, id] = identifier_parts(identifier)?;
         let input = json!({ "ApiId": api, "IntegrationId": id });
         calls.call_tolerating(ApiGatewayV2.idempotent("DeleteIntegration"), input, GONE)
     }),

@@ -1,6 +1,6 @@
 //! Builds the requests for the deletes that Cloud Control cannot carry out. The caller, in
-//! `shared/aws/src/providers/deletes.rs`, sends [`begin`], repeats [`poll_request`] until [`state`] says that it is
-//! done, and then sends [`end`]. A delete takes this way in these cases:
+//! `shared/aws/src/providers/deletes.rs`, sends [`first_request`], repeats [`poll_request`] until [`state`] says that it is
+//! done, and then sends [`last_request`]. A delete takes this way in these cases:
 //!
 //! - `DeletionPolicy: Snapshot` needs a final snapshot. Database and cache services take the snapshot as part of the
 //!   delete, so that it has all data. For an EC2 volume, cdkd takes the snapshot, and deletes the volume when the
@@ -39,11 +39,11 @@ pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Val
 
 /// Returns the patch that a resource needs before its service can delete it, or `None` if it needs no update. For
 /// example, an RDS cluster first has to leave its global database.
-pub(crate) fn preparation(type_name: &str, properties: &Value) -> Option<Value> {
+pub(crate) fn patch_before_delete(type_name: &str, properties: &Value) -> Option<Value> {
     facts(type_name).delete.before_delete?(properties)
 }
 
-/// For a security group rule whose id was not recorded, returns the identifier that [`begin`] needs:
+/// For a security group rule whose id was not recorded, returns the identifier that [`first_request`] needs:
 /// `{group}|{permission as JSON}`. Returns `None` for any other type, for a physical id that does not begin with `sg-`,
 /// and for properties that cannot be converted.
 pub fn rule_identifier(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
@@ -91,7 +91,7 @@ pub(crate) fn supports_final_snapshot(type_name: &str) -> bool {
         || delete_action(type_name).is_some_and(|delete| delete.snapshot.is_some())
 }
 
-/// Returns the identifiers with which `begin` deletes a resource that has no single-resource stack. Usually that is
+/// Returns the identifiers with which `first_request` deletes a resource that has no single-resource stack. Usually that is
 /// only the physical id. But an access key needs `user|key id`, and an `AWS::IAM::UserToGroupAddition` has one
 /// identifier for each of its users.
 ///
@@ -119,7 +119,12 @@ pub fn snapshot_name(stack: &str, logical_id: &str, unique_suffix: &str) -> Stri
 
 /// Returns the request that begins to delete a resource. For a volume, it takes the snapshot instead. `snapshot` is the
 /// name of the final snapshot, if one is wanted, and `options` is the result of [`options`].
-pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options: &Value) -> ServiceRequest {
+pub fn first_request(
+    type_name: &str,
+    identifier: &str,
+    snapshot: Option<&str>,
+    options: &Value,
+) -> ServiceRequest {
     if is_deleted_as(type_name, ServiceDelete::Rule) {
         return revoke_rule_request(identifier);
     }
@@ -177,7 +182,7 @@ fn parameter_value(name: &str, value: &str) -> Value {
     if name.ends_with('s') { json!([value]) } else { json!(value) }
 }
 
-/// Returns the request that tells how far the delete is, or `None` if [`begin`] has finished it. For a volume,
+/// Returns the request that tells how far the delete is, or `None` if [`first_request`] has finished it. For a volume,
 /// `snapshot_id` is the id of its snapshot.
 pub fn poll_request(type_name: &str, identifier: &str, snapshot_id: &str) -> Option<ServiceRequest> {
     if is_deleted_as(type_name, ServiceDelete::Rule) {
@@ -195,7 +200,7 @@ pub fn poll_request(type_name: &str, identifier: &str, snapshot_id: &str) -> Opt
 }
 
 /// Returns the request that deletes a volume after its snapshot. Other types need no last request, and get `None`.
-pub fn end(type_name: &str, identifier: &str) -> Option<ServiceRequest> {
+pub fn last_request(type_name: &str, identifier: &str) -> Option<ServiceRequest> {
     if !is_deleted_as(type_name, ServiceDelete::Volume) {
         return None;
     }
@@ -273,22 +278,23 @@ mod tests {
         let told = names.into_iter().chain([VOLUME]).flat_map(|name| {
             let has_parts = delete_action(name).is_some_and(|known| known.identifier.len() > 1);
             let identifier = if has_parts { "user|id0123456789abcdef" } else { "fs-0123456789" };
-            let plain =
-                is_made_by_cloudformation(&name.into()).then(|| begin(name, identifier, None, &Value::Null));
-            let last =
-                supports_final_snapshot(name).then(|| begin(name, identifier, Some("name"), &Value::Null));
-            let requests = [plain, last, poll_request(name, identifier, "name"), end(name, identifier)];
+            let plain = is_made_by_cloudformation(&name.into())
+                .then(|| first_request(name, identifier, None, &Value::Null));
+            let last = supports_final_snapshot(name)
+                .then(|| first_request(name, identifier, Some("name"), &Value::Null));
+            let requests =
+                [plain, last, poll_request(name, identifier, "name"), last_request(name, identifier)];
             let head = format!("\n# delete {name}\n");
             [head].into_iter().chain(requests.into_iter().flatten().map(asked))
         });
         let permission = json!({ "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443, "IpRanges": [{ "CidrIp": "10.0.0.0/8" }] });
-        let rule = asked(begin(RULE, &format!("sg-1|{permission}"), None, &Value::Null));
+        let rule = asked(first_request(RULE, &format!("sg-1|{permission}"), None, &Value::Null));
         let with_options = [
             (REPOSITORY, json!({"EmptyOnDelete": true})),
             (DATABASE, json!({"DeleteAutomatedBackups": false})),
         ];
         let with_options = with_options.map(|(name, properties)| {
-            let request = begin(name, "one", None, &options(name, &properties, false));
+            let request = first_request(name, "one", None, &options(name, &properties, false));
             format!("\n# delete {name} with options\n{}", asked(request))
         });
         insta::assert_snapshot!(
@@ -307,7 +313,11 @@ mod tests {
             (CLUSTER, &json!({}), false),
             (DATABASE, &member, false),
         ] {
-            assert_eq!(preparation(type_name, properties).is_some(), expected, "{type_name} {properties}");
+            assert_eq!(
+                patch_before_delete(type_name, properties).is_some(),
+                expected,
+                "{type_name} {properties}"
+            );
         }
     }
 
@@ -364,7 +374,7 @@ mod tests {
         let properties = json!({ "DBProxyName": "proxy", "DBInstanceIdentifiers": ["orders"] });
 
         let [identifier] = identifiers(GROUP, "arn:group", &properties).unwrap().try_into().unwrap();
-        let request = begin(GROUP, &identifier, None, &Value::Null);
+        let request = first_request(GROUP, &identifier, None, &Value::Null);
         assert_eq!((request.action, request.input), ("DeregisterDBProxyTargets", properties));
     }
 }

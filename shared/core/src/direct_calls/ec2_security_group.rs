@@ -66,7 +66,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
 
 /// Revokes the default outbound rules of a new group, because the template's rules replace them.
 fn revoke_default_rules(calls: &mut Calls<'_>, id: &str) -> OrStop<()> {
-    for rule in rules_of_new_group() {
+    for rule in default_outbound_rules() {
         let input = json!({ "GroupId": id, "IpPermissions": [permission(&rule)?] });
         calls.call_tolerating(Ec2.idempotent("RevokeSecurityGroupEgress"), input, NO_SUCH_RULE_CODES)?;
     }
@@ -81,7 +81,7 @@ const DUPLICATE_RULE_CODES: &[&str] = &["InvalidPermission.Duplicate"];
 
 /// Returns the default rules, with which a new group lets all traffic out. The group has the rule for `::/0` only if
 /// its VPC has IPv6.
-pub(crate) fn rules_of_new_group() -> [Value; 2] {
+pub(crate) fn default_outbound_rules() -> [Value; 2] {
     [json!({ "IpProtocol": "-1", "CidrIp": "0.0.0.0/0" }), json!({ "IpProtocol": "-1", "CidrIpv6": "::/0" })]
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn outbound_rules(group: &Value) -> &[Value] {
 
 /// Whether a rule is one of those that a new group has.
 pub(crate) fn is_default_rule(rule: &Value) -> bool {
-    rules_of_new_group().iter().any(|default| is_same_rule(default, rule))
+    default_outbound_rules().iter().any(|default| is_same_rule(default, rule))
 }
 
 /// Whether a rule is the placeholder that CDK writes for `allowAllOutbound: false`. The placeholder matches no traffic,
@@ -220,7 +220,7 @@ fn compare_rules(change: &Change<'_>, direction: &'static Direction) -> OrStop<R
     // return when a template drops its last outbound rule.
     let gets_first_rules = before.is_empty() && !desired.is_empty();
     if direction.property == EGRESS && gets_first_rules {
-        before = rules_of_new_group().to_vec();
+        before = default_outbound_rules().to_vec();
         // The template may want a default rule, such as all traffic to `0.0.0.0/0`. The group usually has that rule,
         // but another resource may have revoked it. So the rule is added, and a duplicate is no error.
         for rule in desired.iter().filter(|rule| is_default_rule(rule)) {

@@ -5,7 +5,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, OrStop, ServiceType, Stop, document, has_only, items, pick, refused, text};
+use super::{
+    Calls, Change, OrStop, ServiceType, Stop, document_as_text, has_only, items, pick, refused, text,
+};
 use crate::resource_types::Service::Events;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -136,7 +138,7 @@ fn rule_parameters(rule: &Value) -> Map<String, Value> {
     let names = ["Description", "EventBusName", "Name", "RoleArn", "ScheduleExpression", "State"];
     let mut input = pick(rule, &names);
     if let Some(pattern) = rule.get("EventPattern") {
-        input.insert("EventPattern".into(), document(pattern));
+        input.insert("EventPattern".into(), document_as_text(pattern));
     }
     input
 }

@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, ExistenceCheck, OrStop, ServiceType, Stop, document, text};
+use super::{Calls, Change, ExistenceCheck, OrStop, ServiceType, Stop, document_as_text, text};
 use crate::resource_types::Service::Iam;
 
 pub(super) const OF_ROLE: ServiceType = ServiceType {
@@ -95,8 +95,7 @@ fn put(
     policy: &str,
     content: &Value,
 ) -> OrStop<()> {
-    let input =
-        json!({ kind.name_parameter: principal, "PolicyName": policy, "PolicyDocument": document(content) });
+    let input = json!({ kind.name_parameter: principal, "PolicyName": policy, "PolicyDocument": document_as_text(content) });
     calls.call(Iam.idempotent(kind.put), input).map(drop)
 }
 

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, OrStop, ServiceType, document, items, pick, text};
+use super::{Calls, Change, OrStop, ServiceType, document_as_text, items, pick, text};
 use crate::resource_types::Service::Iam;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -36,7 +36,7 @@ fn create(calls: &mut Calls<'_>, role: &Value) -> OrStop<Value> {
     let role_name = text(role, "RoleName");
     let mut input =
         pick(role, &["RoleName", "Path", "Description", "MaxSessionDuration", "PermissionsBoundary", "Tags"]);
-    input.insert("AssumeRolePolicyDocument".into(), document(&role["AssumeRolePolicyDocument"]));
+    input.insert("AssumeRolePolicyDocument".into(), document_as_text(&role["AssumeRolePolicyDocument"]));
     let create_response =
         calls.try_call(Iam.action("CreateRole"), Value::Object(input), &["EntityAlreadyExists"])?;
     // If the role exists already, its tags have to show that an earlier try of this create has made it.
@@ -58,7 +58,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let role_name = change.identifier;
     let role = change.desired;
     if change.affects("AssumeRolePolicyDocument") {
-        let document = document(&role["AssumeRolePolicyDocument"]);
+        let document = document_as_text(&role["AssumeRolePolicyDocument"]);
         let input = json!({ "RoleName": role_name, "PolicyDocument": document });
         calls.call(Iam.idempotent("UpdateAssumeRolePolicy"), input)?;
     }
@@ -156,7 +156,7 @@ fn detach_managed_policies(calls: &mut Calls<'_>, role_name: &str, arns: &[Value
 
 fn put_inline_policies(calls: &mut Calls<'_>, role_name: &str, policies: &[Value]) -> OrStop<()> {
     for policy in policies {
-        let document = document(&policy["PolicyDocument"]);
+        let document = document_as_text(&policy["PolicyDocument"]);
         let input =
             json!({ "RoleName": role_name, "PolicyName": policy["PolicyName"], "PolicyDocument": document });
         calls.call(Iam.idempotent("PutRolePolicy"), input)?;

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, MARK, OrStop, ServiceType, Stop, Task, document, items, pick, text};
+use super::{Calls, Change, MARK, OrStop, ServiceType, Stop, Task, document_as_text, items, pick, text};
 use crate::resource_types::Service::Kms;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -58,7 +58,7 @@ fn create_key(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
         ["BypassPolicyLockoutSafetyCheck", "Description", "KeySpec", "KeyUsage", "MultiRegion", "Origin"];
     let mut input = pick(key, &names);
     if let Some(policy) = key.get("KeyPolicy") {
-        input.insert("Policy".into(), document(policy));
+        input.insert("Policy".into(), document_as_text(policy));
     }
     input.insert("Tags".into(), to_kms_tags(&items(key, "Tags")));
     Ok(calls.call(Kms.action("CreateKey"), Value::Object(input))?["KeyMetadata"]["KeyId"].clone())
@@ -123,7 +123,7 @@ fn put_policy(calls: &mut Calls<'_>, id: &str, key: &Value) -> OrStop<()> {
     let mut input = pick(key, &["BypassPolicyLockoutSafetyCheck"]);
     input.insert("KeyId".into(), json!(id));
     let policy = key.get("KeyPolicy").cloned().unwrap_or_else(|| default_policy(calls.task));
-    input.insert("Policy".into(), document(&policy));
+    input.insert("Policy".into(), document_as_text(&policy));
     calls.call(Kms.idempotent("PutKeyPolicy"), Value::Object(input))?;
     Ok(())
 }

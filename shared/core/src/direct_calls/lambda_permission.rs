@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, OrStop, ServiceType, Stop, parts, pick, text};
+use super::{Calls, OrStop, ServiceType, Stop, identifier_parts, pick, text};
 use crate::resource_types::Service::Lambda;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -25,7 +25,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: None,
     delete: Some(|calls, identifier| {
-        let [function, id] = parts(identifier)?;
+        let [function, id] = identifier_parts(identifier)?;
         let input = json!({ "FunctionName": function, "StatementId": id });
         calls.call_tolerating(Lambda.idempotent("RemovePermission"), input, &["ResourceNotFoundException"])
     }),

@@ -25,7 +25,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
 
 /// Finds the latest version before the first try of a create. The journal keeps the result, and each try gets it as
 /// `Task::latest_version_before`. `publish` compares with it to tell whether Lambda has made a new version.
-pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: find_latest_version };
+pub(super) const LATEST_VERSION_CHECK: ExistenceCheck =
+    ExistenceCheck { name: TYPE.name, find: find_latest_version };
 
 /// The same limit as CloudFormation's handler has. With `SnapStart`, a version may be pending for a quarter of an hour.
 const CREATE_TIMEOUT: Timeout = Timeout {
@@ -39,7 +40,7 @@ const UNCHANGED_PREFIX_OF_CLOUD_CONTROL: &str = "A version for this Lambda funct
 
 /// Returns the version number in the error for an unchanged function, such as 7 for "the function has not changed since
 /// its version 7". `refusal` is the message. Returns `None` for any other error.
-pub(crate) fn equal_version(refusal: &str) -> Option<u64> {
+pub(crate) fn version_in_unchanged_error(refusal: &str) -> Option<u64> {
     [UNCHANGED_PREFIX_OF_CDKD, UNCHANGED_PREFIX_OF_CLOUD_CONTROL].into_iter().find_map(|prefix| {
         let (_, rest) = refusal.split_once(prefix)?;
         rest.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
@@ -49,7 +50,7 @@ pub(crate) fn equal_version(refusal: &str) -> Option<u64> {
 /// Whether the error for an unchanged function names another version than `arn` does. For example, the message names
 /// version 7, and `arn` ends with `:6`.
 pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
-    match (equal_version(refusal), number_of(arn)) {
+    match (version_in_unchanged_error(refusal), number_of(arn)) {
         (Some(number_in_refusal), Some(number_in_arn)) => number_in_refusal != number_in_arn,
         _ => false,
     }

@@ -44,7 +44,7 @@ use crate::{json, schema};
 
 pub use checkpoint::{Checkpoint, Timeout, Waiting};
 pub(crate) use ec2_security_group::{
-    EGRESS, is_default_rule, is_same_rule, matches_no_traffic, outbound_rules, rules_of_new_group,
+    EGRESS, default_outbound_rules, is_default_rule, is_same_rule, matches_no_traffic, outbound_rules,
 };
 pub use errors::handler_code;
 pub(crate) use lambda_function::NAME as LAMBDA_FUNCTION;
@@ -400,7 +400,7 @@ pub(crate) fn has_existence_check(type_name: &str) -> bool {
 /// latest version if the function has not changed, and a version has no mark. So [`next_of_existence_check`] finds the
 /// latest version, and the journal stores it before the create is sent.
 pub(crate) fn may_return_latest(type_name: &str) -> bool {
-    type_name == lambda_version::LATEST.name
+    type_name == lambda_version::LATEST_VERSION_CHECK.name
 }
 
 /// Returns the region that a task for [`next_of_existence_check`] must have, if the properties decide it. A subscription
@@ -416,7 +416,10 @@ pub fn region_of_existence_check(type_name: &str, desired: &Value) -> Option<Reg
 /// resource or its parent does not exist. Only the properties that name the resource count, so the check also
 /// serves a create through Cloud Control.
 pub fn next_of_existence_check(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
-    let mut checks = EXISTENCE_CHECKS.iter().chain(children::VACANCY_CHECKS).chain([&lambda_version::LATEST]);
+    let mut checks = EXISTENCE_CHECKS
+        .iter()
+        .chain(children::VACANCY_CHECKS)
+        .chain([&lambda_version::LATEST_VERSION_CHECK]);
     let Some(check) = checks.find(|check| check.name == task.type_name) else {
         return Next::ByCloudControl;
     };
@@ -433,7 +436,7 @@ pub fn types() -> impl Iterator<Item = (&'static str, &'static [&'static str])> 
     TYPES.iter().map(|known| (known.name, known.properties))
 }
 
-/// Whether a type is in `TYPES`, so that at least some of its operations can be direct calls. [`creates`] also checks
+/// Whether a type is in `TYPES`, so that at least some of its operations can be direct calls. [`can_create_directly`] also checks
 /// the properties.
 pub fn supports_type(type_name: &str) -> bool {
     TYPES.iter().any(|known| known.name == type_name)
@@ -544,7 +547,7 @@ pub fn patched(before: &Value, patch: &Value) -> Value {
 }
 
 /// Whether a resource with these properties is created through the API of its service.
-pub fn creates(type_name: &str, properties: &Value) -> bool {
+pub fn can_create_directly(type_name: &str, properties: &Value) -> bool {
     TYPES.iter().any(|known| known.name == type_name && known.create.is_some() && known.knows_all(properties))
 }
 
@@ -802,7 +805,7 @@ impl Change<'_> {
 /// - The identifier has another number of parts.
 /// - A part is a secret, of which the identifier has only a mask or a dynamic reference.
 /// - A part is empty. A request without the id of a child would name its parent instead.
-fn parts<const COUNT: usize>(identifier: &str) -> OrStop<[&str; COUNT]> {
+fn identifier_parts<const COUNT: usize>(identifier: &str) -> OrStop<[&str; COUNT]> {
     let parts: Vec<&str> = identifier.split('|').collect();
     if parts.contains(&"") || identifier.contains(MASK) || identifier.contains("{{resolve:") {
         return Err(Stop::ByCloudControl);
@@ -847,7 +850,7 @@ fn pick(properties: &Value, names: &[&str]) -> Map<String, Value> {
 }
 
 /// Returns a policy or another document as a text. Templates may have it as a text already.
-fn document(value: &Value) -> Value {
+fn document_as_text(value: &Value) -> Value {
     if value.is_string() { value.clone() } else { json!(value.to_string()) }
 }
 

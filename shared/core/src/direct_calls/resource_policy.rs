@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::sqs_queue::GONE;
-use super::{Calls, ExistenceCheck, OrStop, ServiceType, Stop, document, items, text};
+use super::{Calls, ExistenceCheck, OrStop, ServiceType, Stop, document_as_text, items, text};
 use crate::arn::Arn;
 use crate::resource_types::Service::{Sns, Sqs};
 
@@ -82,12 +82,13 @@ fn new_document(policy: &Value) -> OrStop<&Value> {
 }
 
 fn set_queue_policy(calls: &mut Calls<'_>, url: &str, policy: &Value, ignored_codes: &[&str]) -> OrStop<()> {
-    let input = json!({ "QueueUrl": url, "Attributes": { "Policy": document(policy) } });
+    let input = json!({ "QueueUrl": url, "Attributes": { "Policy": document_as_text(policy) } });
     calls.try_call(Sqs.idempotent("SetQueueAttributes"), input, ignored_codes).map(drop)
 }
 
 fn set_topic_policy(calls: &mut Calls<'_>, arn: &str, policy: &Value, ignored_codes: &[&str]) -> OrStop<()> {
-    let input = json!({ "TopicArn": arn, "AttributeName": "Policy", "AttributeValue": document(policy) });
+    let input =
+        json!({ "TopicArn": arn, "AttributeName": "Policy", "AttributeValue": document_as_text(policy) });
     calls.try_call(Sns.idempotent("SetTopicAttributes"), input, ignored_codes).map(drop)
 }
 

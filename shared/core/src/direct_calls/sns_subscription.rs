@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::checkpoint::NO_NOTE;
 use super::{
-    Calls, Change, ExistenceCheck, OrStop, ServiceType, Stop, Timeout, document, items, made_by_others, pick,
-    refused, text,
+    Calls, Change, ExistenceCheck, OrStop, ServiceType, Stop, Timeout, document_as_text, items,
+    made_by_others, pick, refused, text,
 };
 use crate::arn::Arn;
 use crate::name::Region;
@@ -46,7 +46,7 @@ const CREATE_TIMEOUT: Timeout = Timeout {
 fn create(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Value> {
     let mut input = pick(subscription, &["Endpoint", "Protocol", "TopicArn"]);
     let attributes = pick(subscription, ATTRIBUTES).into_iter();
-    let attributes: Value = attributes.map(|(name, value)| (name, document(&value))).collect();
+    let attributes: Value = attributes.map(|(name, value)| (name, document_as_text(&value))).collect();
     input.insert("Attributes".into(), attributes);
     // Otherwise the response has no ARN until the receiver has confirmed the subscription.
     input.insert("ReturnSubscriptionArn".into(), json!(true));
@@ -186,7 +186,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     }
     for (name, value) in pick(change.desired, ATTRIBUTES).into_iter().filter(|(name, _)| change.affects(name))
     {
-        let value = document(&value);
+        let value = document_as_text(&value);
         let input =
             json!({ "SubscriptionArn": change.identifier, "AttributeName": name, "AttributeValue": value });
         calls.call(Sns.idempotent("SetSubscriptionAttributes"), input)?;

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, OrStop, ServiceType, Stop, document, is_on, made_by_others, pick};
+use super::{Calls, Change, OrStop, ServiceType, Stop, document_as_text, is_on, made_by_others, pick};
 use crate::resource_types::Service::Sns;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -83,7 +83,7 @@ fn attributes(topic: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value
             continue;
         }
         if wanted(&name) {
-            attributes.insert(name, document(&value));
+            attributes.insert(name, document_as_text(&value));
         }
     }
     attributes

@@ -9,7 +9,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, MARK, OrStop, ServiceType, document, is_on, items, tag_map, text};
+use super::{Calls, Change, MARK, OrStop, ServiceType, document_as_text, is_on, items, tag_map, text};
 use crate::resource_types::Service::Sqs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -172,7 +172,7 @@ fn attributes(queue: &Value, is_wanted: impl Fn(&str) -> bool) -> Map<String, Va
             continue;
         }
         if is_queue_attribute(name) && is_wanted(name) {
-            attributes.insert(name.clone(), document(value));
+            attributes.insert(name.clone(), document_as_text(value));
         }
     }
     attributes

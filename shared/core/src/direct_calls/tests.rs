@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    Next, ONLY, Operation, Refusal, ServiceRequest, ServiceResult, Task, creates, next, next_of_read,
-    unknown_property,
+    Next, ONLY, Operation, Refusal, ServiceRequest, ServiceResult, Task, can_create_directly, next,
+    next_of_read, unknown_property,
 };
 use crate::schema;
 
@@ -694,7 +694,7 @@ fn what_the_code_of_a_type_does_not_know_goes_through_cloud_control() {
         ("AWS::DynamoDB::Table", json!({}), false),
     ];
     for (type_name, properties, expected) in creates_table {
-        assert_eq!(creates(type_name, &properties), expected, "{type_name} {properties}");
+        assert_eq!(can_create_directly(type_name, &properties), expected, "{type_name} {properties}");
     }
     let encrypted = |rule: Value| json!({"BucketEncryption": {"ServerSideEncryptionConfiguration": [rule]}});
     let queue = |seconds: Option<u32>| seconds.map_or(json!({}), |seconds| json!({"DelaySeconds": seconds}));

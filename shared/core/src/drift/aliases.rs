@@ -15,7 +15,11 @@ use crate::state::{Record, ResourceState};
 const TRAFFIC: [&str; 2] = ["FunctionVersion", "RoutingConfig"];
 
 /// Counts the changes of an alias's traffic as drift, unless `CodeDeploy` may have made them.
-pub fn count_moves_by_hand(record: &Record, address: &ResourceAddress, differences: &mut Differences) {
+pub fn treat_manual_moves_as_drift(
+    record: &Record,
+    address: &ResourceAddress,
+    differences: &mut Differences,
+) {
     let Some(alias) = record.view(address) else { return };
     if alias.type_name() != LAMBDA_ALIAS {
         return;

@@ -170,7 +170,7 @@ impl<'s> CodeSource<'s> {
 }
 
 /// Returns how a report names code that differs.
-pub fn difference() -> Difference {
+pub fn code_difference() -> Difference {
     Difference {
         property: CODE.to_owned(),
         before: Some("what was deployed".into()),

@@ -38,7 +38,7 @@ pub fn folder(prefix: &str) -> String {
 
 /// The baseline of a stack, stored as `observed.json`: what AWS had for its resources and those of its nested stacks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Observations {
+pub struct DriftBaseline {
     /// The keys come from `Resource::name`.
     resources: BTreeMap<String, ResourceBaseline>,
 }
@@ -57,11 +57,11 @@ struct ResourceBaseline {
     code_hash: Option<CodeHash>,
 }
 
-impl Format for Observations {
+impl Format for DriftBaseline {
     const VERSION: u64 = 1;
 }
 
-impl Observations {
+impl DriftBaseline {
     /// Parses the document. A malformed document counts as empty, because the check then writes a new baseline. A
     /// document from a later version of cdkd is refused, so that it is not overwritten.
     pub fn parse(body: &[u8]) -> Result<Self> {
@@ -80,7 +80,7 @@ impl Observations {
     }
 
     /// Returns the properties that AWS had, if the resource has a baseline that still applies.
-    pub fn observed(&self, resource: &Resource) -> Option<&Value> {
+    pub fn earlier_model(&self, resource: &Resource) -> Option<&Value> {
         Some(&self.valid_baseline(resource)?.model)
     }
 
@@ -157,15 +157,15 @@ mod tests {
             deployed: json!({ "VisibilityTimeout": timeout }),
             accepted: Vec::new(),
         };
-        let mut observations = Observations::default();
+        let mut observations = DriftBaseline::default();
         observations.set(&resource(30), json!({"DelaySeconds": 0}));
-        let mut observations = Observations::parse(&observations.to_bytes()).unwrap();
-        assert_eq!(observations.observed(&resource(30)), Some(&json!({"DelaySeconds": 0})));
-        assert_eq!(observations.observed(&resource(60)), None);
+        let mut observations = DriftBaseline::parse(&observations.to_bytes()).unwrap();
+        assert_eq!(observations.earlier_model(&resource(30)), Some(&json!({"DelaySeconds": 0})));
+        assert_eq!(observations.earlier_model(&resource(60)), None);
         observations.retain([]);
         assert_eq!(
-            (observations, Observations::parse(b"no JSON").unwrap()),
-            (Observations::default(), Observations::default())
+            (observations, DriftBaseline::parse(b"no JSON").unwrap()),
+            (DriftBaseline::default(), DriftBaseline::default())
         );
     }
 }

@@ -22,7 +22,7 @@ use crate::secrets::dynamic_reference::HEAD as REFERENCE_PREFIX;
 use crate::stack_plan::live::compare::{Difference, compare, deployed};
 use crate::stack_plan::live::resource::Resource;
 use crate::stack_plan::live::shown::HIDDEN;
-use crate::stack_plan::{comparable, fixed_identity};
+use crate::stack_plan::{colliding_properties, comparable};
 use crate::state::ResourceState;
 use crate::value::{MASK, Node, Secret, Text};
 
@@ -43,12 +43,12 @@ pub struct SecretText {
 impl SecretText {
     /// Returns the path of the text for people, such as `Environment.Variables.PASSWORD`.
     pub fn location(&self) -> String {
-        json::segments(&self.pointer).collect::<Vec<_>>().join(".")
+        json::pointer_segments(&self.pointer).collect::<Vec<_>>().join(".")
     }
 
     /// Returns the top-level property that contains the text, such as `Environment`.
     pub fn property(&self) -> String {
-        json::segments(&self.pointer).next().unwrap_or_default()
+        json::pointer_segments(&self.pointer).next().unwrap_or_default()
     }
 }
 
@@ -325,12 +325,12 @@ fn is_safe_to_replace(state: &ResourceState, schema: &TypeSchema) -> bool {
     }
 
     // The new resource could not be created beside the old one if both need the same name.
-    let fixed_names = fixed_identity(schema, state.properties(), state.properties());
+    let fixed_names = colliding_properties(schema, state.properties(), state.properties());
     fixed_names.is_empty()
 }
 
 fn is_in_create_only_property(schema: &TypeSchema, text: &SecretText) -> bool {
-    let path = PropertyPath::new(json::segments(&text.pointer));
+    let path = PropertyPath::new(json::pointer_segments(&text.pointer));
     let mut create_only_paths = schema.create_only.iter().chain(&schema.conditional_create_only);
     create_only_paths.any(|create_only_path| create_only_path.covers(&path))
 }

@@ -74,7 +74,7 @@ impl StackSecrets {
     }
 
     /// Hides the possible secrets in the values and the paths of differences.
-    pub fn hide_in(&self, differences: &mut Differences) {
+    pub fn hide_in_differences(&self, differences: &mut Differences) {
         for difference in differences.deployed.iter_mut().chain(&mut differences.others) {
             for value in difference.before.iter_mut().chain(&mut difference.now) {
                 self.hide(value);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::assets::marker::Marker;
 use crate::assets::published::PublishedAssets;
-use crate::drift::observations::Observations;
+use crate::drift::observations::DriftBaseline;
 use crate::garbage::documents::HashesByDocument;
 use crate::garbage::marks::Marks;
 use crate::name::RecordKey;
@@ -56,7 +56,7 @@ fn documents_without_a_version_have_version_1() {
         survives(include_str!("fixtures/settling.json"), |body| {
             write(&read::<StabilizingStack>(body).unwrap())
         }),
-        survives(include_str!("fixtures/drift.json"), |body| Observations::parse(body).unwrap().to_bytes()),
+        survives(include_str!("fixtures/drift.json"), |body| DriftBaseline::parse(body).unwrap().to_bytes()),
         survives(include_str!("fixtures/garbage-marks.json"), |body| {
             Marks::parse(Some(body), &key().region).unwrap().to_bytes()
         }),
@@ -155,7 +155,7 @@ fn a_document_of_a_later_version_is_refused() {
         .into_bytes();
     for error in [
         Lock::parse(&body, &key()).unwrap_err(),
-        Observations::parse(&body).unwrap_err(),
+        DriftBaseline::parse(&body).unwrap_err(),
         Marks::parse(Some(&body), &key().region).unwrap_err(),
         journal::read(&[(0, body)]).unwrap_err(),
     ] {

@@ -235,7 +235,7 @@ mod tests {
         let run = |holder: Option<String>, now: Timestamp| {
             let lock = json!({"owner": "ann@host:12", "expiresAt": 0, "execution": holder}).to_string();
             let run = lock_holder_needing_assets(&Lock::parse(lock.as_bytes(), &key).unwrap(), &key, now);
-            run.map(|run| run.map(|run| run.document(""))).map_err(|error| error.code())
+            run.map(|run| run.map(|run| run.document_key(""))).map_err(|error| error.code())
         };
         let documents = Ok(Some("runs/e/".to_owned()));
         // An execution may work for longer than its lock says.

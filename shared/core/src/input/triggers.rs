@@ -25,7 +25,9 @@ pub struct RollbackTriggers {
 impl RollbackTriggers {
     /// Refuses what CloudFormation does not take.
     pub fn check(&self) -> Result<()> {
-        if self.alarm_arns.len() > MAX_ALARMS || self.alarm_arns.iter().any(|arn| alarm_of(arn).is_none()) {
+        if self.alarm_arns.len() > MAX_ALARMS
+            || self.alarm_arns.iter().any(|arn| parse_alarm_arn(arn).is_none())
+        {
             let expected = format!("a list of at most {MAX_ALARMS} ARNs of CloudWatch alarms");
             return Err(forms::DEPLOY.wrong_field("rollbackTriggers.alarmArns", &expected));
         }
@@ -37,7 +39,7 @@ impl RollbackTriggers {
     }
 
     /// Returns `None` if there is no alarm to watch.
-    pub fn if_any(self) -> Option<Self> {
+    pub fn if_any_alarm(self) -> Option<Self> {
         (!self.alarm_arns.is_empty()).then_some(self)
     }
 
@@ -51,12 +53,12 @@ impl RollbackTriggers {
         }
         together.alarm_arns.sort();
         together.alarm_arns.dedup();
-        together.if_any()
+        together.if_any_alarm()
     }
 }
 
 /// Returns the region and the name of an alarm.
-pub fn alarm_of(arn: &str) -> Option<(Region, &str)> {
+pub fn parse_alarm_arn(arn: &str) -> Option<(Region, &str)> {
     let arn = Arn::parse(arn)?;
     let name = arn.resource.strip_prefix("alarm:")?;
     if arn.service != "cloudwatch" || name.is_empty() {

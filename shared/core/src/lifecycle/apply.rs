@@ -292,7 +292,9 @@ impl<'d> Deploy<'d> {
 
         match target.required_change(&state) {
             // Only the record changes, for example for another `DeletionPolicy`.
-            RequiredChange::Same if stack_plan::differs_on_record(&state, resource, &target.dependencies) => {
+            RequiredChange::Same
+                if stack_plan::has_outdated_metadata(&state, resource, &target.dependencies) =>
+            {
                 let new_state = target.state_with_new_policies(&state);
                 Ok(engine.change_record(vec![put(target.address, new_state)]).await?.did(Work::Note))
             }
@@ -404,8 +406,8 @@ impl<'d> Deploy<'d> {
         }
 
         stack_plan::values::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
-        // Nothing has to be withdrawn if no other stack can use a value of the resource (`may_be_held` is false).
-        if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
+        // Nothing has to be withdrawn if no other stack can use a value of the resource (`needs_consumer_check` is false).
+        if !step.needs_consumer_check() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }
         self.engine.host.withdraw_exports(step).await
@@ -561,7 +563,7 @@ impl<'d> Deploy<'d> {
             .await?;
 
         let is_unadopted = self.is_in_cloudformation_stack(step);
-        stack_plan::check_service_only(&resource.type_name, &evaluated_properties, is_unadopted)
+        stack_plan::check_without_cloud_control(&resource.type_name, &evaluated_properties, is_unadopted)
             .map_err(|error| error.location(&location))?;
 
         let dependencies = self.needs.get(address).cloned().unwrap_or_default();
@@ -592,7 +594,7 @@ impl<'d> Deploy<'d> {
             permission_interval: permission_interval(self.count_with_new_permissions(step)),
             has_new_dependencies: self.new_dependencies.contains(address),
             wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
-            replacement_needs_consent: step.may_be_held() || step.refuses_replacement,
+            replacement_needs_consent: step.needs_consumer_check() || step.refuses_replacement,
             state_to_restore: None,
             retains_replaced: self.rollback_resources.is_some() && step.retains(),
             was_deployed_before: self.is_return_to_earlier_version,
@@ -698,7 +700,7 @@ fn must_wait_for_permissions(step: &Step, target: &Target<'_>) -> bool {
 fn calls_for_replacement(error: &Error, target: &Target<'_>, state: &ResourceState) -> bool {
     // AWS also says `NotUpdatable` if it does not like a patch. So the refusal leads to a replacement only if the
     // schema agrees that the change may need one, or if cdkd has no schema of the type (requirement P32).
-    let is_replacement_plausible = !schema::is_listed(target.type_name())
+    let is_replacement_plausible = !schema::is_in_table(target.type_name())
         || target.schema.may_replace(&target.comparable_properties(state), &target.desired)
         || !Safeguard::ReplaceAsPlanned.is_on();
     if Fault::from_error(error) != Fault::NotUpdatable || !is_replacement_plausible {

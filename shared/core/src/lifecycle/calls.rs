@@ -183,7 +183,7 @@ impl Engine<'_> {
 
             // A step that starts EC2 instances waits for some time after the last change of a role or policy.
             if gives_permissions {
-                self.permissions_changed.set(self.host.now());
+                self.permissions_changed_at.set(self.host.now());
             }
             end
         })
@@ -215,7 +215,7 @@ impl Engine<'_> {
         let is_for_address = |intent: &Intent| intent.address == address;
 
         let mut identities = BTreeSet::new();
-        for open in self.open.borrow().iter() {
+        for open in self.open_calls.borrow().iter() {
             if is_for_address(&open.intent) {
                 identities.extend(self.identities_changed_by(&open.intent));
             }
@@ -267,7 +267,7 @@ impl Engine<'_> {
     /// Returns `identities` together with everything that an open call on one of them may change.
     fn extend_by_open_calls(&self, identities: &BTreeSet<ResourceIdentity>) -> BTreeSet<ResourceIdentity> {
         let mut extended = identities.clone();
-        for open in self.open.borrow().iter() {
+        for open in self.open_calls.borrow().iter() {
             let changed_by_call = self.identities_changed_by(&open.intent);
             if !changed_by_call.is_disjoint(identities) {
                 extended.extend(changed_by_call);
@@ -282,7 +282,7 @@ impl Engine<'_> {
         let affects_address = |intent: &Intent| {
             intent.address == address || !self.identities_changed_by(intent).is_disjoint(&identities)
         };
-        !self.open.borrow().iter().any(|open| affects_address(&open.intent))
+        !self.open_calls.borrow().iter().any(|open| affects_address(&open.intent))
     }
 
     /// Returns the physical resources that a call may change.
@@ -303,16 +303,16 @@ impl Engine<'_> {
         may_fail: bool,
     ) -> Result<End> {
         loop {
-            let position = self.open.borrow().iter().position(|open| is_selected(&open.intent));
+            let position = self.open_calls.borrow().iter().position(|open| is_selected(&open.intent));
             let Some(position) = position else { return Ok(End::Done) };
-            let mut open = self.open.borrow_mut().remove(position);
+            let mut open = self.open_calls.borrow_mut().remove(position);
 
             let state = self.state_of_call(&open.intent);
             let provider = provider_of_open_call(&self.settings.routing, &mut open, state.as_ref());
 
             if let Err(error) = self.host.recall_secrets(&open.intent).await {
                 // The call is put back, because it is still open and the rollback has to know of it.
-                self.open.borrow_mut().push(open);
+                self.open_calls.borrow_mut().push(open);
                 return Err(error);
             }
 
@@ -358,7 +358,7 @@ impl Engine<'_> {
                 Next::Go(machine, effects) => (machine, effects),
                 Next::End(end) => {
                     // A call without an outcome may still take effect, so it stays in the list of open calls.
-                    self.open.borrow_mut().append(&mut running.journal.open);
+                    self.open_calls.borrow_mut().append(&mut running.journal.open);
                     if running.diagnosis.is_empty() {
                         return end;
                     }
@@ -375,7 +375,7 @@ impl Engine<'_> {
                 {
                     self.interrupt.cut_short(self.sleep_within_budget(duration, jitter)).await;
                     if self.interrupt.has_come() {
-                        self.open.borrow_mut().append(&mut running.journal.open);
+                        self.open_calls.borrow_mut().append(&mut running.journal.open);
                         return Ok(End::Unfinished);
                     }
                     replies.push(Reply::Done);
@@ -410,8 +410,8 @@ impl Engine<'_> {
         match effect {
             // The machine asks for the serial number of its next intent.
             Effect::Number => {
-                self.intents.set(self.intents.get() + 1);
-                return Ok(Reply::Number(self.intents.get()));
+                self.intent_count.set(self.intent_count.get() + 1);
+                return Ok(Reply::Number(self.intent_count.get()));
             }
             Effect::Send(intent) => {
                 // The call is a repetition if this intent was also the last one that was sent.
@@ -426,7 +426,7 @@ impl Engine<'_> {
             Effect::Poll { request_token } => return self.poll_call(&request_token, running).await,
             Effect::FindDelete { ref type_name, ref identifier, since } => {
                 let address = Address { type_name, identifier, state, call: None };
-                return Ok(Reply::Found(provider.find_delete(address, since).await));
+                return Ok(Reply::FoundDelete(provider.find_delete(address, since).await));
             }
             Effect::ReadModel { ref type_name, ref identifier } => {
                 let call = running.open_intent();
@@ -466,7 +466,7 @@ impl Engine<'_> {
         let mut status = provider.follow(call, request_token).await?;
         drop(parent_lock);
 
-        if self.giving_up.concerns(&open.intent, running.provider) {
+        if self.giving_up.should_give_up(&open.intent, running.provider) {
             status =
                 self.give_up_call(&open.intent, running.provider, status, &mut running.is_cancelled).await;
         } else if running.provider.responds_by_callback() {

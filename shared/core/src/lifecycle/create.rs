@@ -32,7 +32,7 @@ use crate::schema::{self, NameSeed};
 use crate::stack_plan::identity::{self, Described, ResourceIdentity};
 use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
 use crate::stack_plan::removal::leftovers::needs_consent;
-use crate::stack_plan::rollback::steps::pending;
+use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::stack_plan::{self, Step};
 use crate::state::{Change, DeletionPolicy, Origin, ProvisionedBy, ResourceState};
 
@@ -55,7 +55,7 @@ pub(super) fn schedule_delete_of_old(target: &Target<'_>, old: &ResourceState) -
     };
     // The clean-up reads the deletion policy, but `UpdateReplacePolicy` applies to a replaced resource.
     state.set_deletion_policy(Some(policy));
-    Change::Later(pending(target.address, &state))
+    Change::Later(pending_delete_of(target.address, &state))
 }
 
 impl Deploy<'_> {

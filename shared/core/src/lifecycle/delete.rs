@@ -272,7 +272,7 @@ impl Engine<'_> {
         if Safeguard::KeepSharedResources.is_on()
             && !self.other_entries_for(&physical.identity, recorded).is_empty()
         {
-            let end = Box::pin(self.leave_to_other_users(recorded, physical, request)).await?;
+            let end = Box::pin(self.leave_to_other_sharers(recorded, physical, request)).await?;
             return Ok(end.did(Work::Note));
         }
 
@@ -343,7 +343,7 @@ impl Engine<'_> {
             match self.read(state, &physical.type_name, &physical.identifier).await {
                 Ok(Some(live)) => {
                     if let Some(ownership) =
-                        ownership::by_marks(&schema, state, taint, &live, &self.key().stack)
+                        ownership::ownership_by_tags(&schema, state, taint, &live, &self.key().stack)
                     {
                         return Ok(ownership);
                     }
@@ -426,7 +426,7 @@ impl Engine<'_> {
         // `body` is an object only for a delete with options, such as a final snapshot. Some of these deletes need an
         // update first: an RDS cluster has to leave its global database.
         if body.is_object()
-            && let Some(patch) = deletes::preparation(state.type_name(), state.properties())
+            && let Some(patch) = deletes::patch_before_delete(state.type_name(), state.properties())
         {
             match self.call(request_by_physical_id(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.

@@ -55,18 +55,18 @@ pub struct Engine<'h> {
     /// rollback shortens it to do other work.
     pub(super) waits_until: Cell<Timestamp>,
     /// The *open* calls (the journal has their intent, but no outcome) that no step follows at the moment.
-    pub(super) open: RefCell<Vec<Open>>,
+    pub(super) open_calls: RefCell<Vec<Open>>,
     /// How many intents of calls have been numbered so far.
-    pub(super) intents: Cell<u64>,
+    pub(super) intent_count: Cell<u64>,
     /// Until when a delete is repeated while something still uses the resource. See [`TimeBudget::in_use_until`].
     pub(super) in_use_until: Cell<Timestamp>,
     /// When this run has last changed a role or policy.
-    pub(super) permissions_changed: Cell<Timestamp>,
+    pub(super) permissions_changed_at: Cell<Timestamp>,
     /// Tells the schedule which resources others can use although AWS still works on them (requirement P30).
-    pub(super) usable: RefCell<Option<UnboundedSender<ResourceAddress>>>,
+    pub(super) usable_resource_sender: RefCell<Option<UnboundedSender<ResourceAddress>>>,
     /// The slow creates of an apply that may be rolled back. After a failure, `run_steps` does not wait for these
     /// steps, because the rollback can begin without them.
-    pub(super) dispensable: RefCell<BTreeSet<ResourceAddress>>,
+    pub(super) unawaited_after_failure: RefCell<BTreeSet<ResourceAddress>>,
     /// The errors of the updates that Cloud Control has refused, and that CloudFormation tries next in a temporary
     /// stack.
     pub(super) refused_patches: RefCell<BTreeMap<ResourceAddress, Error>>,
@@ -114,13 +114,17 @@ impl<'h> Engine<'h> {
             settings,
             log: StepLog::default(),
             interrupt: Interrupt::new(),
-            open: RefCell::new(journal.open.clone()),
-            intents: Cell::new(journal.intents),
+            open_calls: RefCell::new(journal.open.clone()),
+            intent_count: Cell::new(journal.intents),
             in_use_until: Cell::new(Timestamp::EPOCH),
             // An earlier invocation may have changed permissions just now.
-            permissions_changed: Cell::new(if journal.intents > 0 { host.now() } else { Timestamp::EPOCH }),
-            usable: RefCell::default(),
-            dispensable: RefCell::default(),
+            permissions_changed_at: Cell::new(if journal.intents > 0 {
+                host.now()
+            } else {
+                Timestamp::EPOCH
+            }),
+            usable_resource_sender: RefCell::default(),
+            unawaited_after_failure: RefCell::default(),
             refused_patches: RefCell::default(),
             denied_direct_calls: RefCell::default(),
             to_delete: RefCell::default(),
@@ -150,7 +154,7 @@ impl<'h> Engine<'h> {
 
     /// Whether a logical id has a call without an outcome that no step follows at the moment.
     pub(super) fn has_open_call(&self, address: &ResourceAddress) -> bool {
-        self.open.borrow().iter().any(|open| open.intent.address == address)
+        self.open_calls.borrow().iter().any(|open| open.intent.address == address)
     }
 
     /// Returns the pending deletes: old resources that are still in the record, and wait for a clean-up.
@@ -178,7 +182,7 @@ impl<'h> Engine<'h> {
         state: &ResourceState,
     ) -> Vec<PhysicalResource> {
         let locate = |physical: PhysicalResource| PhysicalResource {
-            identifier: provider::located(
+            identifier: provider::with_account_and_region(
                 &physical.identifier,
                 &self.settings.routing.account,
                 &self.settings.routing.region,
@@ -192,7 +196,9 @@ impl<'h> Engine<'h> {
     pub(super) fn identifier(&self, state: &ResourceState) -> PhysicalId {
         let routing = &self.settings.routing;
         match provider::identifiers(state).first() {
-            Some((_, identifier)) => provider::located(identifier, &routing.account, &routing.region),
+            Some((_, identifier)) => {
+                provider::with_account_and_region(identifier, &routing.account, &routing.region)
+            }
             None => PhysicalId::unknown().clone(),
         }
     }
@@ -236,10 +242,10 @@ impl<'h> Engine<'h> {
             }
 
             // A create records its resource as unfinished once others can use it, although AWS still works on it.
-            // `run_steps` listens on `usable`, and starts the steps that depend on the resource.
+            // `run_steps` listens on `usable_resource_sender`, and starts the steps that depend on the resource.
             if matches!(change, Change::Put { .. })
                 && state.is_unfinished()
-                && let Some(usable) = &*self.usable.borrow()
+                && let Some(usable) = &*self.usable_resource_sender.borrow()
             {
                 // The send fails if no `run_steps` is running, and then no step waits for the resource.
                 let _ = usable.unbounded_send(logical_id.to_owned());

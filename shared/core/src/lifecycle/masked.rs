@@ -160,7 +160,7 @@ impl Engine<'_> {
     /// sent that reference, it would be resolved anew, and the secret may have been rotated since.
     pub(super) async fn restore_plain_texts(&self, plan: &Plan) -> Result<()> {
         let nonce = self.nonce_of_run();
-        if self.record().resource_states().all(|(_, state)| state.respelled_by(nonce).is_empty()) {
+        if self.record().resource_states().all(|(_, state)| state.pointers_respelled_by(nonce).is_empty()) {
             return Ok(());
         }
         let respelled_plan = self.with_respelled_values(plan);
@@ -201,7 +201,7 @@ impl Engine<'_> {
         for step in &mut plan.applies {
             let Some(before) = &mut step.before else { continue };
             for recorded in self.resources_of(&step.id) {
-                let pointers = recorded.state.respelled_by(nonce);
+                let pointers = recorded.state.pointers_respelled_by(nonce);
                 if !pointers.is_empty() && recorded.state.is_same_resource(before) {
                     before.respell(&recorded.state.parsed_properties(), &pointers, nonce);
                 }

@@ -138,7 +138,7 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         // An earlier stack of the run has changed IAM permissions, which take time to spread.
         if plan.coordination.follows_permissions {
-            self.permissions_changed.set(self.host.now());
+            self.permissions_changed_at.set(self.host.now());
         }
 
         // An earlier invocation may have begun the rollback already.
@@ -151,18 +151,18 @@ impl Engine<'_> {
         self.change_record(nested_stack_changes).await?;
 
         // If a step fails, the rollback should restore the earlier version soon. So the slow creates are marked as
-        // `dispensable`, and `run_steps` then returns without waiting for them.
+        // `unawaited_after_failure`, and `run_steps` then returns without waiting for them.
         let has_earlier_version = plan.applies.iter().any(|step| step.before.is_some());
         if options.rollback && has_earlier_version {
             let slow_creates = plan.applies.iter().filter(|step| is_slow_create(step));
-            self.dispensable.replace(slow_creates.map(|step| step.id.clone()).collect());
+            self.unawaited_after_failure.replace(slow_creates.map(|step| step.id.clone()).collect());
         }
 
         // `Engine::cancel` interrupts the work only while `is_applying` is set, so it never interrupts a rollback.
         self.giving_up.is_applying.set(true);
         let mut applied = self.apply_steps(tree, plan, options).await;
         self.giving_up.is_applying.set(false);
-        self.dispensable.take();
+        self.unawaited_after_failure.take();
 
         // A cancellation during the steps makes the apply fail, whatever they have returned.
         if let Some(noticed_at) = self.giving_up.interrupted_at.get() {
@@ -303,7 +303,7 @@ impl Engine<'_> {
         // Later stacks that start early get each output as soon as its resources exist.
         let offers = Offers::begin(&deploy).await?;
         // The requests to the macros, by the path of each stack whose template has used any.
-        let expansions = Expansion::kept_in(tree);
+        let expansions = Expansion::requests_stored_in(tree);
         let apply_step = async |address: &ResourceAddress| {
             self.host.check_alarms().await?;
             let step = plan.step(address)?;
@@ -345,7 +345,7 @@ impl Engine<'_> {
         let plan = Plan { deletes, ..Plan::new(self.key()) };
         self.retry_deletes_while_in_use(&plan.deletes).await?;
         // A step may need to know which other resources are about to be deleted.
-        self.expect_deletes(&plan.deletes);
+        self.set_upcoming_deletes(&plan.deletes);
         self.log.set_planned_steps(plan.deletes.iter().map(|step| (step.id.clone(), step)));
 
         let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
@@ -382,5 +382,5 @@ fn resources_to_stabilize_later(
     } else {
         BTreeSet::new()
     };
-    Ok(stack_plan::stabilize_later(&plan.applies, needs_by_step, &awaited))
+    Ok(stack_plan::unawaited_resources(&plan.applies, needs_by_step, &awaited))
 }

@@ -77,7 +77,7 @@ impl Engine<'_> {
         let Some(restored) = response.attributes_of(&state) else { return Ok(()) };
 
         if let Some(attributes) = self.host.conceal_attributes(&state, &restored).await? {
-            state.set_own_attributes(attributes);
+            state.set_attributes_and_store(attributes);
             self.change_record(vec![put(address, state)]).await?;
         }
         Ok(())

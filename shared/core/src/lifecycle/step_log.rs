@@ -50,7 +50,7 @@ impl StepLog {
     pub(super) fn start(&self, engine: &Engine<'_>, address: &ResourceAddress) {
         let is_recovery =
             self.planned.borrow().get(address).is_some_and(|step| step.operation == Work::Recover);
-        let open = engine.open.borrow();
+        let open = engine.open_calls.borrow();
         // An *open* call has begun, but has no outcome in the journal yet. The open call of a recovery step belongs to
         // another run, so its time is ignored.
         let calls_of_step =
@@ -97,7 +97,7 @@ impl StepLog {
 
     /// Stores when the handler of a custom resource times out for this call, so that the progress can show it.
     pub(super) fn set_handler_deadline(&self, intent: &Intent) {
-        if let Ok(seconds) = custom::timeout(&intent.body["ResourceProperties"]) {
+        if let Ok(seconds) = custom::timeout_seconds(&intent.body["ResourceProperties"]) {
             self.deadlines
                 .borrow_mut()
                 .insert(intent.address.clone(), intent.at + Duration::from_secs(seconds));
@@ -123,7 +123,7 @@ impl StepLog {
     pub(super) fn skip(&self, address: &ResourceAddress) {
         self.end_wait_for_service(&address.without_number());
         self.running.borrow_mut().remove(address);
-        self.schedule.borrow_mut().had_nothing_to_do(address);
+        self.schedule.borrow_mut().mark_idle(address);
     }
 
     /// Adds a warning to those of a resource, unless it is there already.

@@ -79,7 +79,7 @@ impl Engine<'_> {
     /// Runs `carry_out_step` for each step as soon as its dependencies are done or usable, at most [`MAX_CONCURRENT_STEPS`] at a time.
     /// Each of the `steps` is an id, its dependencies and its weight in the schedule. Near the time limit, no new step
     /// starts. `after_failure` says what the other steps do if one fails. A resource is *usable* if others can use it although AWS
-    /// still works on it. Its step reports that through the channel `self.usable`.
+    /// still works on it. Its step reports that through the channel `self.usable_resource_sender`.
     pub(super) async fn run_steps<N: Into<Needs>>(
         &self,
         after_failure: OtherSteps,
@@ -87,7 +87,7 @@ impl Engine<'_> {
         carry_out_step: impl AsyncFn(&ResourceAddress) -> Result<StepEnd>,
     ) -> Result<End> {
         let (usable_sender, mut usable_receiver) = mpsc::unbounded();
-        self.usable.replace(Some(usable_sender));
+        self.usable_resource_sender.replace(Some(usable_sender));
 
         let carry_out_step = &carry_out_step;
         let schedule = &self.log.schedule;
@@ -184,9 +184,9 @@ impl Engine<'_> {
         };
         schedule.borrow_mut().finish(address, may_dependents_start);
 
-        // The `dispensable` steps are slow creates, for which a rollback need not wait. If a step has failed and only
+        // The `unawaited_after_failure` steps are slow creates, for which a rollback need not wait. If a step has failed and only
         // those still run, `interrupt` ends the wait for them, and their calls stay open.
-        if !results.errors.is_empty() && self.log.runs_only(&self.dispensable.borrow()) {
+        if !results.errors.is_empty() && self.log.runs_only(&self.unawaited_after_failure.borrow()) {
             self.interrupt();
         }
     }

@@ -192,10 +192,10 @@ impl<'a> Target<'a> {
             state.keep_unanswered_update(before);
         }
 
-        // `set_marked` stores the desired properties, with notes on which parts of them are secrets. *Found values* are
+        // `set_properties_from_placeholders` stores the desired properties, with notes on which parts of them are secrets. *Found values* are
         // what AWS had for a property before a template set it. They are dropped for the properties that are no longer
         // set.
-        state.set_marked(&self.body, &self.placeholders);
+        state.set_properties_from_placeholders(&self.body, &self.placeholders);
         forget_found_values(&mut state, &self.desired);
 
         if self.state_to_restore.is_none() {

@@ -372,7 +372,7 @@ impl Engine<'_> {
 
     /// Waits until all of AWS knows the roles and policies that this run has changed.
     pub(super) async fn wait_for_permissions(&self) {
-        let visible_at = self.permissions_changed.get() + self.settings.permission_delay;
+        let visible_at = self.permissions_changed_at.get() + self.settings.permission_delay;
         self.pause(visible_at.since(self.host.now())).await;
     }
 

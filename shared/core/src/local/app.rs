@@ -115,12 +115,12 @@ impl<'a> App<'a> {
     }
 
     /// Whether a condition of the template at a position is known to be false.
-    pub(crate) fn is_false(&self, position: usize, condition: &str) -> bool {
+    pub(crate) fn is_condition_false(&self, position: usize, condition: &str) -> bool {
         self.parsed(position).is_some_and(|parsed| parsed.conditions.get(condition) == Some(&false))
     }
 
     /// Returns the template position and the logical id in a marker. Returns `None` for any other value.
-    pub fn resource_of(value: &Node) -> Option<(usize, &str)> {
+    pub fn resource_of_marker(value: &Node) -> Option<(usize, &str)> {
         let (position, logical_id) = value.as_plain()?.strip_prefix(MARKER_PREFIX)?.split_once(' ')?;
         Some((position.parse().ok()?, logical_id))
     }
@@ -184,7 +184,7 @@ impl<'a> App<'a> {
         let root_key = RecordKey::new(declared.stack.parse().ok()?, region);
         let key = declared.path.record_key(&root_key);
         let no_notification_arns = &[];
-        let mut pseudo = selection::pseudo(&key, &account, no_notification_arns);
+        let mut pseudo = selection::placeholder_pseudo_parameters(&key, &account, no_notification_arns);
         // The record of a nested stack is called `Web~Child`, but its `AWS::StackName` is `Web-Child`.
         pseudo.stack_name = flatten(&pseudo.stack_name);
 

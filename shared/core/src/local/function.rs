@@ -216,7 +216,7 @@ fn variables_of_lambda(properties: &Node, name: &str) -> Vec<(&'static str, Opti
 /// Returns the code of a layer of the app. `layer` is an item of the symbolic `Layers`. Returns `None` unless the item
 /// is the marker of a resource whose `Content` is an asset.
 fn layer_code(app: &App<'_>, layer: &Node) -> Option<SourceOfCode> {
-    let (position, logical_id) = App::resource_of(layer)?;
+    let (position, logical_id) = App::resource_of_marker(layer)?;
     let properties = &app.templates.get(position)?.document["Resources"][logical_id]["Properties"];
     code_of_asset(app, &app.evaluate(position, &properties["Content"]))
 }

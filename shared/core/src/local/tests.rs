@@ -199,7 +199,11 @@ fn a_reference_is_followed_through_parameters_outputs_and_exports() {
         (import("loop"), None),
     ] {
         let value = app.evaluate(0, &expression);
-        assert_eq!(App::resource_of(&value), expected.map(|position| (position, "Queue")), "{expression}");
+        assert_eq!(
+            App::resource_of_marker(&value),
+            expected.map(|position| (position, "Queue")),
+            "{expression}"
+        );
     }
 }
 

@@ -62,7 +62,8 @@ impl<'v> Values<'v> {
         let declaration =
             &self.resource.template().document["Resources"][self.resource.id.logical_id().as_str()];
         let condition = declaration["Condition"].as_str();
-        condition.is_some_and(|condition| self.app.is_false(self.resource.template_index, condition))
+        condition
+            .is_some_and(|condition| self.app.is_condition_false(self.resource.template_index, condition))
     }
 
     /// Returns the variables whose deployed values may be out of date, because the template now takes them from another source, such

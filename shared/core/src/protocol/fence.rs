@@ -97,7 +97,7 @@ pub struct Entered {
 impl Entered {
     /// Whether the stack had a journal before this invocation stored its fence.
     fn has_found_journal(&self) -> bool {
-        self.found.next > 0
+        self.found.next_number > 0
     }
 }
 
@@ -215,7 +215,7 @@ impl Enter {
         let busy_until = other_fence_end.filter(|end| *end + CLOCK_SKEW > now);
         let until = if busy_until.is_some() { now } else { self.lease.fence_end(now) };
         let fence = self.lease.fence_entry(&journal, until);
-        let write = Effect::WriteJournal { number: journal.next, entries: vec![fence] };
+        let write = Effect::WriteJournal { number: journal.next_number, entries: vec![fence] };
         self.enter_state(Entering::StoringFence { found: journal, until, busy_until }, write)
     }
 
@@ -227,7 +227,7 @@ impl Enter {
         until: Timestamp,
         busy_until: Option<Timestamp>,
     ) -> Next<Self> {
-        let next_number = found.next + 1;
+        let next_number = found.next_number + 1;
         let mut journal_with_fence = found.clone();
         journal_with_fence.apply(self.lease.fence_entry(&found, until));
         let entered = Entered {
@@ -374,7 +374,7 @@ impl Lease {
     }
 
     /// Returns the error of an invocation whose fence has ended before it was renewed.
-    pub fn lapsed(&self) -> Error {
+    pub fn lapsed_error(&self) -> Error {
         Error::new(
             Code::EarlierInvocationAlive,
             format!(

@@ -55,7 +55,7 @@ pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<StackPath> 
 ///
 /// The caller uses these ids to find the records of deleted nested stacks. Such a record still exists if a run has died
 /// after it wrote the parent's record, and before it deleted the nested stack's record.
-pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c ResourceAddress> {
+pub fn removed_addresses<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c ResourceAddress> {
     let mut removed = BTreeSet::new();
     for change in changes {
         if let Change::Remove { address } = change
@@ -160,7 +160,7 @@ impl Format for Segment<'_> {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Journal {
     /// The number of the next object.
-    pub next: u64,
+    pub next_number: u64,
     /// The calls without an outcome, in order.
     pub open: Vec<Open>,
     /// The changes to be replayed onto the record, in order.
@@ -222,7 +222,7 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
                 journal.apply(entry);
             }
         }
-        journal.next = number + 1;
+        journal.next_number = number + 1;
     }
     Ok(journal)
 }
@@ -261,7 +261,7 @@ impl Journal {
             Entry::End { invocation } => self.remove_fence(&invocation),
             Entry::Checkpoint(checkpoint) => {
                 *self = Self {
-                    next: self.next,
+                    next_number: self.next_number,
                     open: checkpoint.open,
                     stack_id: checkpoint.stack_id,
                     run_in_rollback: checkpoint.run_in_rollback,
@@ -453,7 +453,7 @@ pub(crate) mod tests {
             bodies.push((u64::try_from(number).unwrap(), to_bytes(batch)));
         }
         let journal = read(&bodies).unwrap();
-        assert_eq!((journal.next, journal.intents, journal.open.len()), (3, 2, 0));
+        assert_eq!((journal.next_number, journal.intents, journal.open.len()), (3, 2, 0));
         assert_eq!(journal.fences, []);
         assert_eq!(journal.stack_id.as_deref(), Some("s"));
         assert_eq!(journal.changes.len(), 5);
@@ -483,7 +483,10 @@ pub(crate) mod tests {
         let body = to_bytes(&[Entry::End { invocation: "i1".into() }, checkpoint]);
         assert!(has_checkpoint(&body) && !has_checkpoint(&to_bytes(&entries())) && !has_checkpoint(b"no"));
         let short = read(&[(7, body)]).unwrap();
-        assert_eq!((short.next, short.intents, &short.changes, &short.fences), (8, 2, &vec![], &vec![]));
+        assert_eq!(
+            (short.next_number, short.intents, &short.changes, &short.fences),
+            (8, 2, &vec![], &vec![])
+        );
         assert_eq!(
             (&short.open, &short.run_in_rollback, &short.stack_id),
             (&journal.open, &journal.run_in_rollback, &journal.stack_id)
@@ -532,7 +535,7 @@ pub(crate) mod tests {
         let late = to_bytes(&[Entry::Intent(intent("late", Operation::Update)), change("Late")]);
         let read = |bodies: &[(u64, Vec<u8>)]| read(bodies).unwrap();
         let alone = read(&[(7, late.clone())]);
-        assert_eq!(alone, Journal { next: 8, ..Journal::default() });
+        assert_eq!(alone, Journal { next_number: 8, ..Journal::default() });
         let ours = vec![(8, to_bytes(&[fence])), (9, to_bytes(&[change("Ours")]))];
         let both = read(&[vec![(7, late.clone())], ours.clone()].concat());
         assert_eq!(both, read(&ours));
@@ -625,6 +628,6 @@ pub(crate) mod tests {
         let paths: Vec<StackPath> = nested_paths(&record, &changes).into_iter().collect();
         assert_eq!(paths, ["Goes", "New", "New~Inner", "Stays"]);
         // The record still has the resource state of `Goes`, which leads to its document.
-        assert_eq!(removed_ids(&record, &changes).into_iter().collect::<Vec<_>>(), ["Gone"]);
+        assert_eq!(removed_addresses(&record, &changes).into_iter().collect::<Vec<_>>(), ["Gone"]);
     }
 }

@@ -164,7 +164,7 @@ impl Hold {
 
     /// Creates the machine that renews the lock of another stack of the same run. That stack may wait for the current one
     /// longer than its lock is valid (requirement L15).
-    pub fn by_run(key: RecordKey, execution: String) -> Self {
+    pub fn for_other_stack(key: RecordKey, execution: String) -> Self {
         Self { key, execution, nonce: None, reads: 0, state: Holding::Starting }
     }
 

@@ -4,7 +4,7 @@
 //! The two kinds are stored in different lists, and need different [`Change`]s to edit or remove them.
 
 use crate::address::ResourceAddress;
-use crate::stack_plan::rollback::steps::pending;
+use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::state::{Change, Record, ResourceState};
 
 /// A live resource or a pending delete of a state record.
@@ -38,7 +38,7 @@ impl RecordedResource {
             // No change edits a pending delete. So `Change::Forget` removes it, and `Change::Later` adds it with the
             // new state.
             let mut changes = self.changes_to_remove();
-            changes.push(Change::Later(pending(&self.address, &state)));
+            changes.push(Change::Later(pending_delete_of(&self.address, &state)));
             changes
         } else {
             vec![put(&self.address, state)]
@@ -49,7 +49,7 @@ impl RecordedResource {
     pub fn changes_to_remove(&self) -> Vec<Change> {
         let address = self.address.clone();
         if self.is_pending {
-            vec![Change::Forget(pending(&address, &self.state))]
+            vec![Change::Forget(pending_delete_of(&address, &self.state))]
         } else {
             vec![Change::Remove { address }]
         }

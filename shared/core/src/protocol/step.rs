@@ -107,7 +107,7 @@ pub enum Effect {
     Poll { request_token: String },
     /// Looks for the delete of a resource among the requests that Cloud Control has got since a time. This is needed if
     /// a function has died after it sent a delete, and before it stored the request token. The response is
-    /// [`Reply::Found`].
+    /// [`Reply::FoundDelete`].
     FindDelete { type_name: ResourceType, identifier: PhysicalId, since: Timestamp },
     /// Reads the current properties of a resource from AWS. Cloud Control calls them the resource's *model*. The
     /// response is [`Reply::Model`].
@@ -165,7 +165,7 @@ pub enum Reply {
     Dependents(Dependents),
     ProviderResult(ProviderResult<Progress>),
     /// The delete request that [`Effect::FindDelete`] has found, or `None` if Cloud Control has no such request.
-    Found(ProviderResult<Option<Progress>>),
+    FoundDelete(ProviderResult<Option<Progress>>),
     /// The properties of the resource, or `None` if it does not exist.
     Model(ProviderResult<Option<Value>>),
     /// Whether the create may be tried again. See [`Effect::Discard`].

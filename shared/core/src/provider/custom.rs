@@ -98,7 +98,7 @@ fn can_handler_resolve(secret: &Secret) -> bool {
 ///
 /// # Errors
 /// Returns `InvalidTemplate` for anything but a number from 1 to 3600.
-pub fn timeout(properties: &Value) -> Result<u64> {
+pub fn timeout_seconds(properties: &Value) -> Result<u64> {
     let Some(given) = properties.get("ServiceTimeout") else { return Ok(MAX_TIMEOUT_SECONDS) };
     let seconds = given.as_u64().or_else(|| given.as_str()?.trim().parse().ok());
     if let Some(seconds) = seconds
@@ -203,7 +203,7 @@ mod tests {
             (json!({"ServiceTimeout": "soon"}), None),
         ];
         for (properties, expected) in table {
-            assert_eq!(timeout(&properties).ok(), expected, "{properties}");
+            assert_eq!(timeout_seconds(&properties).ok(), expected, "{properties}");
         }
         for (token, fine) in [
             (json!("arn:aws:lambda:eu-west-1:123456789012:function:f"), true),

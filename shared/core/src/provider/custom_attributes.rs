@@ -259,7 +259,7 @@ impl ResourceState {
                 metadata.answered.set(Some(kept_response));
             });
         }
-        self.set_own_attributes(data);
+        self.set_attributes_and_store(data);
 
         // `conceal` leaves a credential in plain text only on purpose, for example because a template uses it in a
         // name. Such an attribute is marked as public, so that it does not count as exposed later.

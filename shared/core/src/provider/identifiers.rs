@@ -158,7 +158,7 @@ fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
 }
 
 /// Fills in the region and the account of an ARN that was recorded with masks in their places, or as `arn:aws:appsync:*:*:…`.
-pub fn located(identifier: &PhysicalId, account: &Account, region: &Region) -> PhysicalId {
+pub fn with_account_and_region(identifier: &PhysicalId, account: &Account, region: &Region) -> PhysicalId {
     let located_prefix = format!("arn:{}:appsync:{region}:{account}:", region.partition().name);
     let identifier = identifier.replacen(UNLOCATED_APPSYNC, &located_prefix, 1);
     if !identifier.starts_with("arn:") {

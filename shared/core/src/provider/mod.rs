@@ -23,7 +23,7 @@ pub use choice::ProviderCall;
 pub use choice::{Routing, Subject, choose, schema_of, unknown_type};
 pub(crate) use identifiers::identifier_of_adopted;
 pub(crate) use identifiers::tool_identifier;
-pub use identifiers::{identifiers, located};
+pub use identifiers::{identifiers, with_account_and_region};
 pub use interface::{Address, Provider, call_service};
 pub(crate) use request::delete_body;
 pub use request::{Intent, Open, Sent, States, WITH_OPTIONS, WITH_SNAPSHOT, mark, task_for_read};

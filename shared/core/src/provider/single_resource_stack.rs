@@ -54,7 +54,7 @@ pub(crate) fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<
              CloudFormation's limit"
         );
         Error::new(Code::UnsupportedResourceType, message).hint("move the long part into a file in S3")
-    } else if let Some(name) = known_name(type_name, desired).filter(|name| name.len() > 128) {
+    } else if let Some(name) = fixed_stack_name(type_name, desired).filter(|name| name.len() > 128) {
         let message = format!(
             "cdkd deploys this {type_name} through a CloudFormation stack of its own, whose name would \
              be longer than 128 letters: {name}"
@@ -88,14 +88,14 @@ pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
 ///
 /// CloudFormation accepts a handle only from the condition's own stack. So a wait condition gets no stack of its own.
 /// It is added to the single-resource stack of its handle, and is deleted with that stack.
-pub fn handle<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
+pub fn wait_handle_url<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if type_name == WAIT_CONDITION { properties["Handle"].as_str() } else { None }
 }
 
 /// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle. That is false
 /// for a wait condition that an adoption has left in the app's CloudFormation stack.
 pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
-    handle(state.type_name(), state.properties()).is_some() && Address::from_state(state).is_none()
+    wait_handle_url(state.type_name(), state.properties()).is_some() && Address::from_state(state).is_none()
 }
 
 /// Adds a wait condition to the template of its handle. `mark` makes the logical id unique, because CloudFormation
@@ -174,7 +174,7 @@ pub fn has_macro(properties: &Value) -> bool {
 /// Returns the fixed name of the single-resource stack, if it has one. It has one if scripts on EC2 instances name the
 /// stack, as `cfn-signal --stack` does. cdkd keeps that name in the property `StackName`. Any other stack gets its name
 /// from [`name`].
-pub fn known_name<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
+pub fn fixed_stack_name<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if cloudformation_only::may_have_attributes(type_name) { properties[STACK_NAME].as_str() } else { None }
 }
 
@@ -218,7 +218,7 @@ pub fn template(
     let mut template = json!({
         "Description": format!(
             "cdkd changes and deletes this stack together with {stack}, to which `{logical_id}` belongs. {}",
-            made_by(state.token().unwrap_or_default())
+            made_by_sentence(state.token().unwrap_or_default())
         ),
     });
 
@@ -317,12 +317,12 @@ pub fn template_of_import(address: &ResourceAddress, state: &ResourceState) -> V
 /// Returns a resource as a template for an import has it.
 pub(crate) fn imported_resource(state: &ResourceState) -> Value {
     let type_name = state.type_name();
-    let properties = without_attributes(type_name, state.properties().clone());
+    let properties = without_resource_attributes(type_name, state.properties().clone());
     json!({ "Type": type_name, "DeletionPolicy": "Retain", "Properties": properties })
 }
 
 /// Removes the resource attributes, such as `UpdatePolicy`, that cdkd keeps among the properties.
-pub(crate) fn without_attributes(type_name: &ResourceType, mut properties: Value) -> Value {
+pub(crate) fn without_resource_attributes(type_name: &ResourceType, mut properties: Value) -> Value {
     if cloudformation_only::may_have_attributes(type_name)
         && let Some(properties) = properties.as_object_mut()
     {
@@ -353,7 +353,7 @@ pub fn properties_after_manual_delete(schema: &TypeSchema, mut properties: Value
 
 /// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
 pub fn properties_to_recreate(schema: &TypeSchema, properties: Value, identifier: &PhysicalId) -> Value {
-    let mut properties = without_attributes(&schema.type_name, properties);
+    let mut properties = without_resource_attributes(&schema.type_name, properties);
     for path in schema.primary_identifier.iter().filter(|path| !schema.read_only.contains(path)) {
         properties[path.top()] = json!(identifier);
     }
@@ -410,7 +410,7 @@ pub(crate) fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<Strin
 
 /// Returns the sentence by which a stack's description identifies the create that has made it. `mark` is the value of
 /// `cdkd:token`.
-pub fn made_by(mark: &str) -> String {
+pub fn made_by_sentence(mark: &str) -> String {
     format!("It was made by the request {mark}.")
 }
 
@@ -531,7 +531,7 @@ mod tests {
             json!({"Type": "AWS::DocDB::DBCluster", "Properties": properties, "UpdateReplacePolicy": "Snapshot"})
         );
         assert_eq!(template["Outputs"]["Reference"], json!({"Value": {"Ref": "Db"}}));
-        assert!(template["Description"].as_str().unwrap().ends_with(&made_by("0a1b")));
+        assert!(template["Description"].as_str().unwrap().ends_with(&made_by_sentence("0a1b")));
         let named: Vec<&Value> = template["Outputs"]
             .as_object()
             .unwrap()
@@ -586,7 +586,7 @@ mod tests {
             template(&schema, &stack, &logical_id.into(), &ResourceState::new(type_name, ""), &properties)
         };
         let properties = json!({"Handle": "https://example.com/signals", "Timeout": 60});
-        assert_eq!(handle(&WAIT_CONDITION.into(), &properties), Some("https://example.com/signals"));
+        assert_eq!(wait_handle_url(&WAIT_CONDITION.into(), &properties), Some("https://example.com/signals"));
         let of_handle = of("AWS::CloudFormation::WaitConditionHandle", "Nested~Signals", json!({}));
         let both = with_wait_condition(of_handle, &of(WAIT_CONDITION, "Wait", properties.clone()), "0a1b");
         assert_eq!(both["Resources"]["Signals"]["Type"], "AWS::CloudFormation::WaitConditionHandle");

@@ -65,7 +65,7 @@ impl DeletedResources {
             resources.push(DeletedResource {
                 address: (*address).to_owned(),
                 fingerprint: fingerprint.clone(),
-                identifying_texts: kept.identities(state),
+                identifying_texts: kept.identifying_texts(state),
             });
             former_stacks.extend(state.former_stack());
         }

@@ -72,7 +72,7 @@ pub struct UntracedValue {
 
 impl UntracedValue {
     /// Whether this entry matches a value of an export.
-    pub fn is(&self, export: &ExportName, value: &Value) -> bool {
+    pub fn matches(&self, export: &ExportName, value: &Value) -> bool {
         self.export == export
             && self.value.as_ref().is_none_or(|imported_digest| *imported_digest == digest(value))
     }
@@ -97,7 +97,7 @@ pub fn find<'r>(
 ) -> Result<Dependents> {
     let mut stacks = Vec::new();
     for (key, record) in records {
-        let incomplete = |error: &Error| scan::incomplete(producer, key, error);
+        let incomplete = |error: &Error| scan::unreadable_error(producer, key, error);
         let record = record.map_err(incomplete)?;
         stacks.push(StackRecord { key, record, reads: record.reads.as_ref().map_err(incomplete)? });
     }

@@ -65,7 +65,9 @@ impl Edge {
 }
 
 /// Returns what each stack reads from other stacks. Invalid records are skipped.
-pub fn readable<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = (&'r RecordKey, &'r Reads)> {
+pub fn reads_of_valid_records<'r>(
+    records: &[Extract<'r>],
+) -> impl Iterator<Item = (&'r RecordKey, &'r Reads)> {
     records.iter().filter_map(|(key, extract)| {
         let extract = extract.ok()?;
         let reads = extract.reads.as_ref().ok()?;
@@ -91,9 +93,9 @@ impl FromIterator<Edge> for Edges {
 
 impl Edges {
     /// Builds the graph from the extracts of state records.
-    pub fn on_record(records: &[Extract<'_>]) -> Self {
+    pub fn from_extracts(records: &[Extract<'_>]) -> Self {
         let mut edges = Vec::new();
-        for (key, reads) in readable(records) {
+        for (key, reads) in reads_of_valid_records(records) {
             edges.extend(Edge::from_reads(key, reads));
         }
 

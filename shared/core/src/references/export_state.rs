@@ -149,7 +149,7 @@ pub(crate) fn remember_old_values(record: &mut Record, published: &Published, un
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
         let keeps_value = published.outputs.get(&name).is_some_and(|new| strictly_equal(new, &value));
         let export = ExportName::borrowed(&name);
-        if !keeps_value && untraced.iter().any(|imported| imported.is(export, &value)) {
+        if !keeps_value && untraced.iter().any(|imported| imported.matches(export, &value)) {
             add_superseded(&mut superseded, export, &value);
         }
     }
@@ -176,7 +176,7 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
         let export = ExportName::borrowed(&name);
         for value in earlier_values.as_array().into_iter().flatten() {
             let is_current_value = importable.get(&name) == Some(value);
-            if !is_current_value && untraced.iter().any(|imported| imported.is(export, value)) {
+            if !is_current_value && untraced.iter().any(|imported| imported.matches(export, value)) {
                 add_superseded(&mut still_needed, export, value);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Unlike in CloudFormation, outputs and exports share one map. An output `Url` with the export name `ApiUrl` is stored
 //! under both keys (`docs/contributing/decisions/references.md#outputs-and-exports-share-their-names`). Both the plan
-//! and the deploy get the keys from [`listing`], so a plan shows exactly the entries that the deploy publishes
+//! and the deploy get the keys from [`output_entries`], so a plan shows exactly the entries that the deploy publishes
 //! (requirement E3). [`difference`] finds the exports that a deploy adds, changes or takes away from importing stacks.
 //!
 //! A record below version 9 does not list which of its outputs are exports (`lists_exports` is false), so all of them can be imported.
@@ -27,12 +27,12 @@ use crate::value::{Node, strictly_equal};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OutputEntries {
     /// An entry for each output, followed by a second entry under its export name. The second entry is missing if the
-    /// output is not exported, if both names are equal, or if [`listing`] skips the export name.
+    /// output is not exported, if both names are equal, or if [`output_entries`] skips the export name.
     pub entries: IndexMap<String, OutputEntry>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
     /// The keys that are planned with their current value, although the deploy may change it, each with how likely a
-    /// change is. An example is an attribute of a custom resource that is updated. `listing` leaves this empty, and the
+    /// change is. An example is an attribute of a custom resource that is updated. `output_entries` leaves this empty, and the
     /// planning in `run::stack` fills it.
     pub may_change: BTreeMap<String, ChangeLikelihood>,
 }
@@ -71,7 +71,7 @@ pub struct Published {
 /// - An export name that contains a secret is skipped. A name that only spells out a dynamic reference as literal text
 ///   is used as it is spelled (requirement E3).
 /// - If two export names are equal, the later output is exported, with its value and its source (requirement E36).
-pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
+pub fn output_entries(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
     for (name, output) in outputs {
         let entry = |is_export| OutputEntry { output: name.clone(), is_export, value: output.value.clone() };
@@ -107,7 +107,7 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
 /// # Errors
 /// Returns [`Code::InternalError`] for an unknown value. Once the resources exist, every value is known.
 pub fn to_published(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
-    let listing = listing(outputs);
+    let listing = output_entries(outputs);
     let mut published = Published { warnings: listing.warnings, ..Published::default() };
     for (key, entry) in listing.entries {
         let value = entry.value.stored().map_err(|reason| {
@@ -151,7 +151,7 @@ impl OutputEntries {
     /// Whether the outputs or exports on record differ from the planned ones, so that the deploy has to publish them. A
     /// value that is not known yet counts as different. A record below version 9 has no list of exports, so only its
     /// outputs are compared.
-    pub fn differs(&self, record: &Record) -> bool {
+    pub fn differs_from(&self, record: &Record) -> bool {
         if !self.has_same_values(&record.outputs()) {
             return true;
         }
@@ -191,7 +191,7 @@ impl References {
     /// Adds the references of another template. The values on record came from the deployed template, which
     /// may refer to other resources than the new one.
     #[must_use]
-    pub fn and(mut self, other: Self) -> Self {
+    pub fn merged_with(mut self, other: Self) -> Self {
         for (key, ids) in other.0 {
             self.0.entry(key).or_default().extend(ids);
         }
@@ -478,7 +478,7 @@ mod tests {
             lookups: &template::Lookups::default(),
         };
         let outputs = template::outputs(&scope)?;
-        let references = listing(&outputs).references(&template.output_references(&conditions));
+        let references = output_entries(&outputs).references(&template.output_references(&conditions));
         Ok((outputs, references))
     }
 
@@ -548,7 +548,7 @@ mod tests {
         let queue = json!({"physicalId": "https://q", "resourceType": "AWS::SQS::Queue"});
         let (deployed, _) =
             evaluated(&record("P", json!({"resources": {"Queue": queue}})), &template).unwrap();
-        let planned = listing(&planned);
+        let planned = output_entries(&planned);
         let deployed = to_published(&deployed).unwrap();
         let entries: Vec<_> = planned
             .entries
@@ -569,7 +569,7 @@ mod tests {
     #[test]
     fn e7_an_output_whose_condition_is_false_is_withdrawn() {
         let never = json!({"O": {"Condition": "Never", "Value": {"Ref": "Gone"}, "Export": {"Name": "X"}}});
-        let now = listing(&outputs(&never));
+        let now = output_entries(&outputs(&never));
         assert_eq!(now, OutputEntries::default());
         let found =
             difference(&producer("P", &["X"]), &now, &References::default(), &DeletedResources::default());
@@ -578,7 +578,7 @@ mod tests {
 
     #[test]
     fn e4_an_export_that_was_only_held_is_claimed_again() {
-        let now = listing(&outputs(&json!({"O": {"Value": "v", "Export": {"Name": "X"}}})));
+        let now = output_entries(&outputs(&json!({"O": {"Value": "v", "Export": {"Name": "X"}}})));
         let mut before = producer("P", &["X"]);
         let claims = |before: &Record| {
             difference(before, &now, &References::default(), &DeletedResources::default()).claims
@@ -606,7 +606,7 @@ mod tests {
             ),
         ];
         for (why, template) in table {
-            let now = listing(&outputs(&template));
+            let now = output_entries(&outputs(&template));
             let before = producer("P", &["X"]);
             let found = difference(&before, &now, &References::default(), &DeletedResources::default());
             assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::NotExported }], "{why}");
@@ -630,7 +630,7 @@ mod tests {
             "B": {"Value": "b", "Export": {"Name": "X"}},
         });
         let outputs = outputs(&template);
-        let listing = listing(&outputs);
+        let listing = output_entries(&outputs);
         assert_eq!((listing.entries["X"].output.as_str(), listing.warnings.len()), ("B", 0));
         let published = to_published(&outputs).unwrap();
         assert_eq!(
@@ -658,7 +658,7 @@ mod tests {
 
     #[test]
     fn what_is_added_changed_and_withdrawn() {
-        let now = listing(&outputs(&json!({
+        let now = output_entries(&outputs(&json!({
             "Same": {"Value": "value-of-same", "Export": {"Name": "same"}},
             "Changed": {"Value": "new", "Export": {"Name": "changed"}},
             "Unknown": {"Value": {"Ref": "Queue"}, "Export": {"Name": "unknown"}},
@@ -749,7 +749,7 @@ mod tests {
             let (outputs, references) = evaluated(&before, template).unwrap();
             let what = format!("{value} {template} {:?}", step.operation);
             let deleted = DeletedResources::from_certain_deletes([&step], &before);
-            let found = difference(&before, &listing(&outputs), &references, &deleted);
+            let found = difference(&before, &output_entries(&outputs), &references, &deleted);
             let why: Vec<_> = found.withdrawn.iter().map(|withdrawal| withdrawal.why.clone()).collect();
             let expected: Vec<_> = expected.map(|id| Why::RefersTo(id.into())).into_iter().collect();
             assert_eq!(why, expected, "{what}");
@@ -773,9 +773,10 @@ mod tests {
         let (outputs, references) = evaluated(&before, &template).unwrap();
         let deleted =
             DeletedResources::from_certain_deletes([&step(Operation::Delete, "Queue", &old)], &before);
-        let found = difference(&before, &listing(&outputs), &references, &deleted);
+        let found = difference(&before, &output_entries(&outputs), &references, &deleted);
         assert_eq!(found.withdrawn_names(), ["Old"]);
-        let found = difference(&before, &listing(&outputs), &references, &DeletedResources::all(&before));
+        let found =
+            difference(&before, &output_entries(&outputs), &references, &DeletedResources::all(&before));
         assert_eq!(found.withdrawn_names(), ["New", "Old"]);
     }
 
@@ -785,7 +786,7 @@ mod tests {
             "A": {"Value": "a", "Export": {"Name": "X"}},
             "B": {"Value": "b"},
         });
-        let now = listing(&outputs(&template));
+        let now = output_entries(&outputs(&template));
         let table = [
             (9, json!({"outputs": {"B": "b", "X": "a", "A": "a"}, "exportNames": ["X"]}), false),
             (9, json!({"outputs": {"A": "a", "X": "a", "B": "b"}}), true),
@@ -796,10 +797,10 @@ mod tests {
             (8, json!({"outputs": {"A": "a", "X": "a", "B": "b"}}), false),
         ];
         for (version, document, expected) in table {
-            assert_eq!(now.differs(&record_of(version, "P", document.clone())), expected, "{document}");
+            assert_eq!(now.differs_from(&record_of(version, "P", document.clone())), expected, "{document}");
         }
-        let pending = listing(&outputs(&json!({"A": {"Value": {"Ref": "Queue"}}})));
-        assert!(pending.differs(&record("P", json!({"outputs": {"A": "a"}}))));
+        let pending = output_entries(&outputs(&json!({"A": {"Value": {"Ref": "Queue"}}})));
+        assert!(pending.differs_from(&record("P", json!({"outputs": {"A": "a"}}))));
     }
 
     #[test]
@@ -812,9 +813,10 @@ mod tests {
         let mut topic = before.clone();
         topic.put_resource(&"Topic".into(), ResourceState::new("AWS::SNS::Topic", "arn:t"));
         let deleted = DeletedResources::all(&topic);
-        let found = difference(&before, &listing(&outputs), &next.clone().and(deployed), &deleted);
+        let found =
+            difference(&before, &output_entries(&outputs), &next.clone().merged_with(deployed), &deleted);
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::RefersTo("Topic".into()) }]);
-        assert!(difference(&before, &listing(&outputs), &next, &deleted).is_empty());
+        assert!(difference(&before, &output_entries(&outputs), &next, &deleted).is_empty());
     }
 
     #[test]

@@ -337,7 +337,7 @@ mod reads {
 
 /// Returns the same document as `References::to_bytes`, for a caller that has only borrowed extracts, each with the key
 /// and the `ETag` of its record. Records that could not be read in full are left out.
-pub fn document<'e>(
+pub fn to_document_bytes<'e>(
     region: &Region,
     now: Timestamp,
     entries: impl IntoIterator<Item = (&'e RecordKey, &'e str, &'e RecordReferences)>,

@@ -43,7 +43,7 @@ impl KeptResources {
     /// Returns the texts by which the deleted resource `state` is recognized: its physical id, the ids of its parts,
     /// and its distinctive attributes. Texts that really identify another resource are left out. The result may be
     /// empty, as for a bucket policy.
-    pub fn identities(&self, state: &ResourceState) -> Vec<String> {
+    pub fn identifying_texts(&self, state: &ResourceState) -> Vec<String> {
         let mut texts = vec![state.id().to_string()];
 
         // Some resources are made of several Cloud Control resources, their parts.
@@ -181,7 +181,7 @@ mod tests {
             ("Domain", "login"),
             ("Table", "files"),
         ] {
-            let mut found = kept.identities(&record.resource(id).unwrap());
+            let mut found = kept.identifying_texts(&record.resource(id).unwrap());
             found.dedup();
             assert_eq!(found.join(" "), expected, "{id}");
         }

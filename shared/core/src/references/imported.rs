@@ -64,8 +64,8 @@ impl Imports for Imported {
             return Ok(Node::text(foreign.value.as_str()));
         }
         if let Some(found) = self.exports.get(export) {
-            // `node` turns the stored value into a value of the evaluator, with its secrets marked.
-            return found.node(export);
+            // `to_node` turns the stored value into a value of the evaluator, with its secrets marked.
+            return found.to_node(export);
         }
         if let Some(producer) = self.later_exports.get(export) {
             return Ok(value_after_deploy_of(producer, export));
@@ -81,7 +81,7 @@ impl Imports for Imported {
             return Ok(Node::text(value.as_str()));
         }
         if let Some(found) = self.outputs.get(read) {
-            return found.node(&read.output);
+            return found.to_node(&read.output);
         }
         if let Some(producer) = self.later_outputs.get(read) {
             return Ok(value_after_deploy_of(producer, &read.output));
@@ -106,12 +106,12 @@ impl Imports for Imported {
 /// outputs are strings (requirements T10, E17).
 fn value_after_deploy_of(producer: &RecordKey, name: &str) -> Node {
     let mut text = Text::default();
-    text.push(Piece::Unknown(Reason::Other(later_value(producer, name))));
+    text.push(Piece::Unknown(Reason::Other(reason_why_unknown(producer, name))));
     Node::Text(text)
 }
 
 /// Returns the reason why an export or output of another stack is not known yet.
-pub(crate) fn later_value(producer: &RecordKey, name: &str) -> String {
+pub(crate) fn reason_why_unknown(producer: &RecordKey, name: &str) -> String {
     format!("known after the deploy of {producer} as `{name}`")
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn has_value_without_provenance(record: &Record) -> bool {
 
 /// Returns the exports that refer to a resource of this stack which was deleted by hand. `existing` are the
 /// fingerprints (the ids that a provenance uses) of the resources that still exist.
-pub(crate) fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<ExportName> {
+pub(crate) fn dangling_exports(record: &Record, existing: &BTreeSet<String>) -> Vec<ExportName> {
     let mut dangling = Vec::new();
     for (name, value) in by_export(record.importable()) {
         let Some(provenance) = find(record.origins(), &name, &value) else { continue };

@@ -150,7 +150,7 @@ impl PlannedStacks {
     }
 
     /// Whether a record belongs to a stack of the run, or to one nested in it.
-    pub fn has(&self, key: &RecordKey) -> bool {
+    pub fn covers(&self, key: &RecordKey) -> bool {
         self.stacks
             .iter()
             .any(|stack| stack.key.region == key.region && is_within(key.stack.as_str(), &stack.key.stack))
@@ -435,7 +435,7 @@ mod tests {
         let run = planned_stacks(&[("P", &[], &[])]);
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         for (key, expected) in [(key("P"), true), (key("P~C"), true), (key("P2"), false), (far, false)] {
-            assert_eq!(run.has(&key), expected, "{key}");
+            assert_eq!(run.covers(&key), expected, "{key}");
         }
     }
 }

@@ -151,7 +151,7 @@ pub struct Proxy {
 
 /// Returns the state prefix of the installation to which a proxy stack belongs. A result does not prove `is_proxy`:
 /// during a release, the template has both the prefix and the resources of the app.
-pub fn owner(template: &Value) -> Option<&str> {
+pub fn owner_prefix(template: &Value) -> Option<&str> {
     template["Metadata"][OWNER_KEY].as_str()
 }
 
@@ -159,7 +159,7 @@ pub fn owner(template: &Value) -> Option<&str> {
 /// resources.
 pub fn is_proxy(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
-    owner(template).is_some()
+    owner_prefix(template).is_some()
         && resources.all(|(id, resource)| id == PLACEHOLDER_RESOURCE_ID || is_unadopted(resource))
 }
 
@@ -244,7 +244,7 @@ impl Proxy {
 
     /// Returns the exports that the content `next` removes, changes or moves to another output. CloudFormation refuses
     /// that for an imported export.
-    pub fn touched_by(&self, next: &Self) -> Vec<ExportName> {
+    pub fn exports_changed_by(&self, next: &Self) -> Vec<ExportName> {
         let next_exports = next.exports();
         let touched =
             self.exports().into_iter().filter(|(name, present)| next_exports.get(name) != Some(present));
@@ -461,8 +461,8 @@ mod tests {
     fn an_export_keeps_its_output_when_another_takes_that_name() {
         let before = Proxy::default().publishing(&plan(&[("Z", "Out")]), &[&producer("P", &["Z"])]);
         let after = before.publishing(&plan(&[("A", "Out"), ("Z", "Other")]), &[&producer("P", &["A", "Z"])]);
-        assert_eq!((before.touched_by(&after), after.exports().len()), (Vec::new(), 2));
-        assert_eq!(after.touched_by(&after.without(&["Z".into()])), ["Z"]);
+        assert_eq!((before.exports_changed_by(&after), after.exports().len()), (Vec::new(), 2));
+        assert_eq!(after.exports_changed_by(&after.without(&["Z".into()])), ["Z"]);
     }
 
     #[test]

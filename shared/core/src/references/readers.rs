@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::abridged;
-use super::edges::{Edge, EdgeKind, Edges, Extract, readable};
+use super::edges::{Edge, EdgeKind, Edges, Extract, reads_of_valid_records};
 use super::export_state::{Producer, root_stack_of};
 use super::extract::digest;
 use super::imports::Reads;
@@ -88,8 +88,8 @@ impl<'r> Reader<'r> {
 }
 
 /// Returns all reads of outputs. Records that cannot be read are passed over.
-pub fn all<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
-    readable(records).flat_map(|(key, reads)| Reader::all_of(key, reads))
+pub fn all_readers<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
+    reads_of_valid_records(records).flat_map(|(key, reads)| Reader::all_of(key, reads))
 }
 
 /// Returns the readers of values whose resources have since moved to another stack, each with `new_owner` set.
@@ -104,8 +104,8 @@ pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>
         }
 
         let new_root = root_stack_of(key);
-        for reader in all(records) {
-            // The new stack does not depend on itself, and `all` already has the reads of its own outputs.
+        for reader in all_readers(records) {
+            // The new stack does not depend on itself, and `all_readers` already has the reads of its own outputs.
             let is_between_other_stacks =
                 root_stack_of(reader.key) != new_root && root_stack_of(&reader.source) != new_root;
             if is_between_other_stacks && reader.may_have(&extract.former_outputs) {
@@ -118,7 +118,10 @@ pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>
 
 /// Returns the readers of a stack, of its nested stacks and of the resources that have moved to it.
 pub fn for_producer<'r>(producer: &RecordKey, records: &[Extract<'r>]) -> Vec<Reader<'r>> {
-    all(records).chain(for_moved_resources(records)).filter(|reader| reader.producer() == *producer).collect()
+    all_readers(records)
+        .chain(for_moved_resources(records))
+        .filter(|reader| reader.producer() == *producer)
+        .collect()
 }
 
 /// Fails if a record cannot be read, because it may be that of a reader.
@@ -128,7 +131,7 @@ pub fn for_producer<'r>(producer: &RecordKey, records: &[Extract<'r>]) -> Vec<Re
 pub(crate) fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> Result<()> {
     for (key, record) in records {
         if let Err(error) = record.and_then(|record| record.reads.as_ref()) {
-            return Err(super::scan::incomplete(producer, key, error));
+            return Err(super::scan::unreadable_error(producer, key, error));
         }
     }
     Ok(())
@@ -188,7 +191,7 @@ impl<'r> Downstream<'r> {
         records: &'r [Extract<'r>],
         must_be_current: impl Fn(&RecordKey) -> bool,
     ) -> Self {
-        let graph = Edges::on_record(records);
+        let graph = Edges::from_extracts(records);
         let edges = graph.unprotected(producer).into_iter().filter(|edge| must_be_current(&edge.consumer));
         Self { producer, records, edges: edges.cloned().collect() }
     }
@@ -203,7 +206,7 @@ impl<'r> Downstream<'r> {
 
     /// Returns the reads that belong to one of the `edges`.
     fn readers(&self) -> impl Iterator<Item = Reader<'r>> {
-        let readers = all(self.records).chain(for_moved_resources(self.records));
+        let readers = all_readers(self.records).chain(for_moved_resources(self.records));
         readers.filter(|reader| self.has_edge(EdgeKind::Read, reader.key, &reader.producer()))
     }
 
@@ -217,7 +220,7 @@ impl<'r> Downstream<'r> {
     fn outdated_importers(&self) -> BTreeSet<&'r RecordKey> {
         let extracts_by_key: BTreeMap<_, _> = self.records.iter().copied().collect();
         let mut importers = BTreeSet::new();
-        for (key, reads) in readable(self.records) {
+        for (key, reads) in reads_of_valid_records(self.records) {
             for import in &reads.imports {
                 let Ok(source) = RecordKey::parse(&import.source_stack, &import.source_region) else {
                     continue;

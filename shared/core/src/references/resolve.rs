@@ -113,7 +113,7 @@ impl FoundValue {
     /// # Errors
     /// Returns [`Code::IntrinsicResolutionRefusalError`] for a masked value if nothing says where the secret
     /// is (requirement G6).
-    pub fn node(&self, name: &str) -> Result<Node> {
+    pub fn to_node(&self, name: &str) -> Result<Node> {
         let Some(text) = self.value.as_str() else { return Ok(Node::literal(&self.value)) };
 
         // `lift` splits the text into plain pieces and secrets. It takes its notes by JSON pointer, and the empty
@@ -447,7 +447,7 @@ pub fn output(
         .hint("use `Ref` or `Fn::GetAtt` inside a stack"));
     }
     let Some(record) = record else { return Ok(None) };
-    Ok(Some(output_of(source, name, record)?))
+    Ok(Some(output_in_record(source, name, record)?))
 }
 
 /// Finds an output in the record of a stack, which may be in any account. Unlike [`output`], it needs a record, and
@@ -455,7 +455,7 @@ pub fn output(
 ///
 /// # Errors
 /// Returns [`Code::OutputNotFound`] if the record has no such output, or if a run is taking it away.
-pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<FoundValue> {
+pub fn output_in_record(source: &RecordKey, name: &str, record: &Record) -> Result<FoundValue> {
     let unavailable =
         |why: &str| output_not_found(source, &name.into(), format!("{source} has no output `{name}`: {why}"));
 
@@ -753,7 +753,7 @@ mod tests {
             needs_index_patch: false,
             may_be_stabilizing: false,
         };
-        let node = found.node("X").unwrap();
+        let node = found.to_node("X").unwrap();
         let [secret] = node.secrets()[..] else { panic!("one secret") };
         assert_eq!(secret.region.as_deref(), Some("eu-west-1"));
         assert_eq!(node.stored().unwrap(), value);
@@ -765,7 +765,7 @@ mod tests {
             needs_index_patch: false,
             may_be_stabilizing: false,
         };
-        assert_eq!(number.node("X").unwrap(), Node::literal(&json!(0)));
+        assert_eq!(number.to_node("X").unwrap(), Node::literal(&json!(0)));
     }
 
     /// Lets a stack publish a value, and returns it as another stack finds it.
@@ -793,8 +793,8 @@ mod tests {
     fn s19_a_secret_that_is_passed_on_stays_one_of_its_first_region() {
         let secret =
             Node::Text(crate::secrets::dynamic_reference::stored_pieces("{{resolve:secretsmanager:s}}"));
-        let first = published("P", "eu-west-1", secret).node("X").unwrap();
-        let second = published("Q", "us-east-1", first).node("X").unwrap();
+        let first = published("P", "eu-west-1", secret).to_node("X").unwrap();
+        let second = published("Q", "us-east-1", first).to_node("X").unwrap();
         let [secret] = second.secrets()[..] else { panic!("one secret") };
         assert_eq!(secret.region.as_deref(), Some("eu-west-1"));
         assert_eq!(second.stored().unwrap(), json!("{{resolve:secretsmanager:s}}"));
@@ -810,14 +810,14 @@ mod tests {
             needs_index_patch: false,
             may_be_stabilizing: false,
         };
-        let error = masked.node("X").unwrap_err();
+        let error = masked.to_node("X").unwrap_err();
         assert_eq!(error.code(), Code::IntrinsicResolutionRefusalError);
         assert!(error.message().contains("output `X` of P (us-east-1)"), "{error}");
 
         let minted = GeneratedSecret { type_name: "T".into(), identifier: "i".into(), attribute: "A".into() };
         let mut text = Text::default();
         text.push(Piece::Secret(Secret { token: MASK.into(), minted: Some(minted), ..Secret::default() }));
-        let node = published("P", "eu-west-1", Node::Text(text)).node("X").unwrap();
+        let node = published("P", "eu-west-1", Node::Text(text)).to_node("X").unwrap();
         let [secret] = node.secrets()[..] else { panic!("one secret") };
         assert_eq!((secret.region.as_deref(), secret.minted.is_some()), (Some("eu-west-1"), true));
     }

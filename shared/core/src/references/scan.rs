@@ -68,7 +68,7 @@ pub fn consumers<'r>(
     let mut cloudformation_imports: Vec<(&RecordKey, &CfnImport)> = Vec::new();
 
     for (key, extract) in records {
-        let extract = extract.map_err(|error| incomplete(producer, key, error))?;
+        let extract = extract.map_err(|error| unreadable_error(producer, key, error))?;
         let is_in_same_region = key.region == producer.region;
 
         if is_in_same_region && is_within(key.stack.as_str(), &producer.stack) {
@@ -82,7 +82,7 @@ pub fn consumers<'r>(
             with_unknown_imports.push(key.clone());
         }
 
-        let reads = extract.reads.as_ref().map_err(|error| incomplete(producer, key, error))?;
+        let reads = extract.reads.as_ref().map_err(|error| unreadable_error(producer, key, error))?;
         for import in &reads.imports {
             if !may_be_from_producer(import, producer) {
                 continue;
@@ -139,7 +139,10 @@ impl Scan {
     }
 
     /// Returns the exports that are imported by the consumers for which `is_in_run` is true.
-    pub(crate) fn exports_within(&self, is_in_run: impl Fn(&Consumer) -> bool) -> BTreeSet<ExportName> {
+    pub(crate) fn exports_imported_in_run(
+        &self,
+        is_in_run: impl Fn(&Consumer) -> bool,
+    ) -> BTreeSet<ExportName> {
         self.consumers
             .iter()
             .filter(|consumer| is_in_run(consumer))
@@ -389,7 +392,7 @@ pub fn check_locks<'r>(
     now: Timestamp,
 ) -> Result<()> {
     for (key, lock) in locks {
-        let lock = lock.map_err(|error| incomplete(producer, key, error))?;
+        let lock = lock.map_err(|error| unreadable_error(producer, key, error))?;
 
         if key == producer || !is_held_by_other_tool(lock, now) {
             continue;
@@ -410,7 +413,7 @@ fn is_held_by_other_tool(lock: &Lock, now: Timestamp) -> bool {
 }
 
 /// Returns the error for a record or lock that cannot be read. The hint comes from `cause`, if that has one.
-pub(super) fn incomplete(producer: &RecordKey, key: &RecordKey, cause: &Error) -> Error {
+pub(super) fn unreadable_error(producer: &RecordKey, key: &RecordKey, cause: &Error) -> Error {
     undetermined(producer, key, cause.message()).hint(repair_hint(key, cause))
 }
 
@@ -691,7 +694,7 @@ mod tests {
             [(key("In"), consumer("In", &[("X", "P")])), (key("Out"), consumer("Out", &[("X", "P")]))];
         let scan = scanned(&key("P"), None, &records).unwrap();
         let inside = |consumer: &Consumer| consumer.key == key("In");
-        assert_eq!(scan.exports_within(inside), ["X".into()].into());
+        assert_eq!(scan.exports_imported_in_run(inside), ["X".into()].into());
         assert_eq!(told(&scan.without(inside)), "Out<X");
     }
 

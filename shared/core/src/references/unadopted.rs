@@ -71,7 +71,7 @@ impl<'a> Address<'a> {
     /// Returns the name of the secret into which the stack writes the attributes of a custom resource, so that cdkd can
     /// read them.
     pub fn probe_secret(self) -> String {
-        attribute_store::name(&self.to_string())
+        attribute_store::new_store_name(&self.to_string())
     }
 
     /// Adds the [`Self::probe_secret`] to the single-resource template, with a *probe* for each attribute in `used`: an
@@ -344,7 +344,7 @@ impl UnadoptedResources {
         for (name, resource) in template["Resources"].as_object().into_iter().flatten() {
             let mut resource = resource.clone();
             resource["Metadata"] = json!({ OWNER_KEY: { "of": logical_id, "call": call_mark } });
-            if let Some(needed) = macros::needed_by(&resource, template) {
+            if let Some(needed) = macros::declared_macro_for(&resource, template) {
                 resource["Metadata"][OWNER_KEY]["macro"] = json!(needed);
             }
             if name == logical_id {

@@ -252,7 +252,7 @@ fn refusals_of_second_create(
 /// not get its configuration from it. The user data therefore has to change.
 pub fn obstacles_of_new_user_data(plan: &HandBack, accepted: &[String]) -> Vec<Error> {
     let mut errors = Vec::new();
-    for resource in plan.recreated_servers() {
+    for resource in plan.resources_with_new_user_data() {
         if accepted.iter().any(|name| resource.is_called(name)) {
             continue;
         }

@@ -8,7 +8,7 @@
 use serde_json::{Map, Value, json};
 
 use super::Deployed;
-use crate::provider::single_resource_stack::known_name;
+use crate::provider::single_resource_stack::fixed_stack_name;
 use crate::resource_types::facts;
 use crate::stack_plan::live::properties::{has_hidden_text, is_function_call};
 use crate::state::Record;
@@ -110,7 +110,7 @@ impl LookupFinder {
     fn new(template: &Value, record: &Record) -> Self {
         let user_data_names_stack = record
             .resource_states()
-            .any(|(_, state)| known_name(state.type_name(), state.properties()).is_some());
+            .any(|(_, state)| fixed_stack_name(state.type_name(), state.properties()).is_some());
 
         let mut patterns = vec!["{{resolve:ssm:".to_owned()];
         for (name, _) in fetched_parameters(template) {

@@ -41,7 +41,7 @@ pub use self::repositories::AddedStatements;
 use self::resources::ImportPlanner;
 pub use self::resources::{Observed, import_may_write, resources_to_read};
 use crate::address::{ResourceAddress, StackPath};
-use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
+use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, policy_protecting};
 use crate::direct_calls::deletes::is_rule_identifier;
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, PhysicalId, RecordKey};
@@ -50,7 +50,7 @@ pub use crate::provider::single_resource_stack::ImportedResource;
 use crate::provider::single_resource_stack::{
     identifier_by_name, imported_resource, is_made_by_cloudformation, leaves_nothing_to_delete,
 };
-use crate::provider::{identifiers, located};
+use crate::provider::{identifiers, with_account_and_region};
 use crate::references::unadopted::Address;
 use crate::resource_types::facts;
 use crate::revision::Revision;
@@ -129,7 +129,7 @@ impl HandBack {
     }
 
     /// Returns the resources whose servers get [other user data](Effects::new_user_data).
-    pub fn recreated_servers(&self) -> Vec<RecreatedResource> {
+    pub fn resources_with_new_user_data(&self) -> Vec<RecreatedResource> {
         self.with_names(Effects::from_template(&self.template).new_user_data.iter())
     }
 
@@ -225,7 +225,7 @@ pub fn policy_after_release(template: &Value) -> Result<String> {
         return Ok(ALLOW_ALL.to_owned());
     }
 
-    protecting(&protected, &others).ok_or_else(|| {
+    policy_protecting(&protected, &others).ok_or_else(|| {
         let count = protected.len();
         let message = format!(
             "the stack cannot go back to CloudFormation: a stack policy has to protect {count} of its \
@@ -650,9 +650,9 @@ fn plan_stack(
 fn complete_identifier(resource: &mut ImportedResource, account: &Account, key: &RecordKey) {
     // An optional part of an identifier may be empty, but `ResourceToImport` accepts no empty value.
     resource.identifier.retain(|_, value| !value.is_empty());
-    // A recorded identifier may have `*` or a mask in the place of its account or region. `located` fills them in.
+    // A recorded identifier may have `*` or a mask in the place of its account or region. `with_account_and_region` fills them in.
     for value in resource.identifier.values_mut() {
-        *value = located(PhysicalId::borrowed(value), account, &key.region).into();
+        *value = with_account_and_region(PhysicalId::borrowed(value), account, &key.region).into();
     }
 }
 
@@ -717,7 +717,7 @@ fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &D
 
     check_counts(key, &deployed.template)?;
     check_length(key, &complete_import_template)?;
-    check_length(key, &deployed.template_after(&complete_import_template))?;
+    check_length(key, &deployed.final_template(&complete_import_template))?;
     // The policy is built here only to find out whether it fits.
     policy_after_release(&complete_import_template).map(drop)
 }
@@ -750,13 +750,13 @@ impl Deployed {
     }
 
     /// Returns the names of the nested stacks.
-    pub fn nested(&self) -> impl Iterator<Item = &str> {
+    pub fn nested_stack_names(&self) -> impl Iterator<Item = &str> {
         self.moved.iter().filter(|moved| moved.is_nested()).map(|moved| moved.stack.as_str())
     }
 
     /// Returns the moved resources that are still to be imported. `template` is the stack's current template in
     /// CloudFormation. It has the resources that an interrupted release has already imported.
-    pub fn missing(&self, template: &Value) -> Vec<&MovedResource> {
+    pub fn moved_not_yet_imported(&self, template: &Value) -> Vec<&MovedResource> {
         let is_there =
             |moved: &MovedResource| template["Resources"].get(&moved.resource.logical_id).is_some();
         self.moved.iter().filter(|moved| !is_there(moved)).collect()
@@ -764,7 +764,7 @@ impl Deployed {
 
     /// Returns the deployed template with each `Fn::ImportValue` replaced by its value in `exports`. A change set can
     /// then preview the final update even before the producers have their exports in CloudFormation.
-    pub fn preview(&self, exports: &Map<String, Value>) -> Value {
+    pub fn template_for_preview(&self, exports: &Map<String, Value>) -> Value {
         let mut template = self.template.clone();
         inline_imports(&mut template, exports);
         // The moved resources join the stack only in the second phase, so a change set before that plans to create
@@ -783,7 +783,7 @@ impl Deployed {
     }
 
     /// Returns the template for the final update. Nested stacks keep the `TemplateURL` with which they were imported.
-    pub fn template_after(&self, import_template: &Value) -> Value {
+    pub fn final_template(&self, import_template: &Value) -> Value {
         let mut template = self.template.clone();
         for MovedResource { resource, .. } in self.moved.iter().filter(|moved| moved.is_nested()) {
             let url =
@@ -966,7 +966,7 @@ mod tests {
         let told: Vec<String> =
             policies.iter().map(|policy| format!("{} {} {}", policy.of, policy.owner, policy.name)).collect();
         assert_eq!(told, ["Role r p"]);
-        let after = Deployed::from_template(&of_import).unwrap().template_after(&of_import);
+        let after = Deployed::from_template(&of_import).unwrap().final_template(&of_import);
         assert_eq!(copied_policies(&after), [InlinePolicy { document: json!({}), ..policies[0].clone() }]);
         let queue = json!({
             "Type": "AWS::SQS::Queue", "DeletionPolicy": "Retain", "Properties": {"DelaySeconds": 5},
@@ -990,7 +990,7 @@ mod tests {
         }});
         let plan = plan(&[("T", "AWS::SNS::Topic", "arn:t", json!({}))], &json!({"Resources": {"T": topic}}));
         let deployed = Deployed::from_template(&plan.unwrap().template).unwrap();
-        let preview = deployed.preview(&Map::from_iter([("x".to_owned(), json!("one"))]));
+        let preview = deployed.template_for_preview(&Map::from_iter([("x".to_owned(), json!("one"))]));
         let properties = &preview["Resources"]["T"]["Properties"];
         let unknown = json!({"Fn::ImportValue": "unknown"});
         assert_eq!(*properties, json!({"TopicName": ["one"], "KmsMasterKeyId": unknown}));
@@ -1029,17 +1029,17 @@ mod tests {
         assert_eq!(template["Resources"]["CdkdRelease"]["Type"], "AWS::CloudFormation::WaitConditionHandle");
         let deployed_root = Deployed::from_template(template).unwrap();
         assert_eq!(deployed_root.unused, ["cdkd-resource-Web-Handle"]);
-        assert_eq!(deployed_root.nested().collect::<Vec<_>>(), ["Web-Child"]);
-        let moved = deployed_root.missing(template);
+        assert_eq!(deployed_root.nested_stack_names().collect::<Vec<_>>(), ["Web-Child"]);
+        let moved = deployed_root.moved_not_yet_imported(template);
         assert_eq!((moved[0].stack.as_str(), moved.len()), ("cdkd-resource-Web-Group", 2));
         assert_eq!(moved[0].resource.identifier["AutoScalingGroupName"], "group");
         assert_eq!(moved[0].definition["Properties"], json!({"MinSize": 1}));
 
         let mut after = template.clone();
         after["Resources"]["Child"] = json!({"Properties": {"TemplateURL": "https://new"}});
-        assert_eq!(deployed_root.missing(&after).len(), 1);
+        assert_eq!(deployed_root.moved_not_yet_imported(&after).len(), 1);
         assert_eq!(
-            deployed_root.template_after(&after)["Resources"]["Child"]["Properties"]["TemplateURL"],
+            deployed_root.final_template(&after)["Resources"]["Child"]["Properties"]["TemplateURL"],
             "https://new"
         );
         let grandchild = deployed["Child"].clone();

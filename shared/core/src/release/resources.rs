@@ -19,7 +19,7 @@ use crate::error::{Code, Error};
 use crate::json::{edit_strings, strings};
 use crate::name::{RecordKey, ResourceType};
 use crate::next_command::NextCommand;
-use crate::provider::single_resource_stack::{known_name, without_attributes};
+use crate::provider::single_resource_stack::{fixed_stack_name, without_resource_attributes};
 use crate::references::unadopted::Address;
 use crate::resource_types::{import_ignores, import_writes_nothing};
 use crate::schema::{self, TypeSchema};
@@ -88,7 +88,7 @@ impl ImportPlanner<'_> {
         let schema = schema::lookup(state.type_name()).unwrap_or_default();
         // Instances may refer to their single-resource stack (through which cdkd manages one resource) by its name, as
         // with `cfn-signal`. The release deletes that stack, so their user data changes.
-        let names_single_resource_stack = known_name(state.type_name(), state.properties()).is_some();
+        let names_single_resource_stack = fixed_stack_name(state.type_name(), state.properties()).is_some();
         if names_single_resource_stack {
             self.effects.new_user_data.push(logical_id.to_string());
         }
@@ -98,7 +98,7 @@ impl ImportPlanner<'_> {
         }
 
         // The record keeps resource attributes, such as `UpdatePolicy`, among the properties.
-        let mut properties = without_attributes(state.type_name(), state.properties().clone());
+        let mut properties = without_resource_attributes(state.type_name(), state.properties().clone());
         let observed = self.observed;
         if let Some(model) = observed.models.get(logical_id) {
             properties = self.live_properties(logical_id, state, &schema, model);

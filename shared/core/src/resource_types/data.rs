@@ -227,7 +227,7 @@ mod tests {
         let unknown: Vec<_> = super::WITH_DATA
             .iter()
             .chain(super::NOT_FULLY_RECREATABLE)
-            .filter(|name| !crate::schema::is_listed(name))
+            .filter(|name| !crate::schema::is_in_table(name))
             .collect();
         assert!(unknown.is_empty(), "{unknown:?}");
     }

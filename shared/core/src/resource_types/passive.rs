@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn all_passive_types_exist() {
         for (type_name, _) in PASSIVE_TYPES {
-            assert!(crate::schema::is_listed(type_name), "{type_name}");
+            assert!(crate::schema::is_in_table(type_name), "{type_name}");
         }
     }
 

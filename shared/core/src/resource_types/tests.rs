@@ -5,7 +5,7 @@ use std::path::Path;
 use regex_lite::Regex;
 
 use super::*;
-use crate::schema::{is_custom, is_listed, lookup};
+use crate::schema::{is_custom, is_in_table, lookup};
 
 #[test]
 fn each_type_has_one_entry() {
@@ -111,7 +111,7 @@ fn types_and_properties_are_in_the_schemas() {
             .chain([(snapshot.type_name, Vec::from_iter(snapshot.parent))])
     });
     for (type_name, properties) in all().flat_map(named).chain(targets).chain(snapshots) {
-        if !is_listed(type_name) && !is_custom(type_name) && type_name != "AWS::CDK::Metadata" {
+        if !is_in_table(type_name) && !is_custom(type_name) && type_name != "AWS::CDK::Metadata" {
             unknown.insert(type_name.to_owned());
         }
         let schema = lookup(type_name).unwrap_or_default();

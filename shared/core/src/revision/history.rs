@@ -123,7 +123,7 @@ pub fn failure_marker(stack: &RecordKey, prefix: &str) -> String {
 }
 
 /// Returns the stack to whose history an object belongs, and the name of the object.
-pub fn owner<'p>(object_key: &'p str, prefix: &str) -> Option<(RecordKey, &'p str)> {
+pub fn stack_and_object_name<'p>(object_key: &'p str, prefix: &str) -> Option<(RecordKey, &'p str)> {
     let rest = object_key.strip_prefix("cdkd-templates/")?.strip_prefix(prefix)?.strip_prefix('/')?;
     let [stack, region, "history", name] = rest.split('/').collect::<Vec<_>>()[..] else { return None };
     Some((RecordKey::parse(stack, region).ok()?, name))
@@ -145,7 +145,7 @@ pub fn from_object_keys<'p>(object_keys: impl IntoIterator<Item = &'p str>, pref
     let mut histories = Histories::new();
     // Sorting the keys puts the entries of a stack in the order of their times.
     for object_key in object_keys.into_iter().collect::<BTreeSet<_>>() {
-        let Some((stack, name)) = owner(object_key, prefix) else { continue };
+        let Some((stack, name)) = stack_and_object_name(object_key, prefix) else { continue };
         if name == FAILURE_MARKER_NAME {
             continue;
         }

@@ -43,7 +43,7 @@ impl RollbackPoint {
     }
 
     /// Whether `entry` was written by the run of this point.
-    pub fn is_of(&self, entry: &EntryKey) -> bool {
+    pub fn is_run_of(&self, entry: &EntryKey) -> bool {
         entry.run == self.run && entry.time() == self.at
     }
 }
@@ -319,7 +319,7 @@ impl Log {
         let mut summaries = self.obsolete_summaries(&targets, &self.horizons(&is_deployed), now);
         summaries.extend(self.obsolete_completion_markers(now));
         summaries.extend(self.needless_confirmations());
-        Obsolete { histories, summaries }
+        Obsolete { histories, log_object_keys: summaries }
     }
 
     /// Returns the destroyed stacks whose whole history can be deleted. The last entry decides for the history.
@@ -463,5 +463,5 @@ pub struct Obsolete<'l> {
     /// The destroyed stacks whose histories and saved templates can be deleted.
     pub histories: Vec<&'l RecordKey>,
     /// The keys of summaries, of completion markers and of confirmations.
-    pub summaries: Vec<&'l str>,
+    pub log_object_keys: Vec<&'l str>,
 }

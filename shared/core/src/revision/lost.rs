@@ -125,7 +125,7 @@ pub struct LostRecord {
     pub current: Option<StoredVersion>,
     /// The version that a restore brings back: the noncurrent version with the latest timestamp. It is `None` if the
     /// bucket has none, or, for `Loss::Older`, none that is newer than the current record.
-    pub last_written: Option<Record>,
+    pub restorable_version: Option<Record>,
 }
 
 impl LostRecord {
@@ -140,7 +140,7 @@ impl LostRecord {
 
     /// Returns the hint, which depends on whether the bucket still has a version to restore.
     pub fn hint(&self) -> String {
-        if self.last_written.is_some() {
+        if self.restorable_version.is_some() {
             self.loss.hint_to_restore(&self.key)
         } else {
             self.loss.hint_to_accept(&self.key)
@@ -403,7 +403,7 @@ pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> O
         _ => latest_noncurrent,
     };
     let last_written = version_to_restore.cloned();
-    Some(LostRecord { key: key.clone(), loss, current: versions.current, last_written })
+    Some(LostRecord { key: key.clone(), loss, current: versions.current, restorable_version: last_written })
 }
 
 /// Returns what is wrong with the current version, if anything. `latest_noncurrent` is the noncurrent version with the
@@ -594,7 +594,10 @@ mod tests {
     fn verdict(versions: Versions, (traces, log): &(Traces, Log)) -> Option<(Loss, Option<i64>)> {
         let log = traces.need_log(&versions).then_some(log);
         let lost = examine(&key(), versions, Evidence::OfRoot { traces, log })?;
-        Some((lost.loss, lost.last_written.map(|record| record.written_at().unwrap().as_millis() / HOUR)))
+        Some((
+            lost.loss,
+            lost.restorable_version.map(|record| record.written_at().unwrap().as_millis() / HOUR),
+        ))
     }
 
     #[test]

@@ -28,7 +28,11 @@ pub struct LossReport {
 
 impl From<&LostRecord> for LossReport {
     fn from(lost: &LostRecord) -> Self {
-        Self { key: lost.key.clone(), problem: lost.loss, has_no_version_left: lost.last_written.is_none() }
+        Self {
+            key: lost.key.clone(),
+            problem: lost.loss,
+            has_no_version_left: lost.restorable_version.is_none(),
+        }
     }
 }
 
@@ -80,7 +84,7 @@ impl RestoredRecord {
         lost: &LostRecord,
         is_in_other_stack: impl Fn(&ResourceState) -> bool,
     ) -> Result<Self> {
-        let Some(mut record) = lost.last_written.clone() else {
+        let Some(mut record) = lost.restorable_version.clone() else {
             let message = format!("the state bucket no longer has the last record of {}", lost.key);
             return Err(Error::new(Code::StateRecordLost, message).hint(format!(
                 "{}. Resources that still exist have the tag `cdkd:stack`; import them again with {}",
@@ -128,7 +132,7 @@ impl RestoredRecord {
         }
         record.assign_to(&lost.key);
 
-        let mut forgotten = resources_only_in(lost.last_written.as_ref(), Some(&record));
+        let mut forgotten = resources_only_in(lost.restorable_version.as_ref(), Some(&record));
         forgotten.extend(foreign_resources);
         forgotten.sort();
         forgotten.dedup();
@@ -195,7 +199,7 @@ mod tests {
     fn lost(loss: Loss, current: Option<Record>, last_written: Option<Record>) -> LostRecord {
         let current =
             current.map(|record| StoredVersion::parse(&key("Dev"), "etag".into(), &record.to_bytes()));
-        LostRecord { key: key("Dev"), loss, current, last_written }
+        LostRecord { key: key("Dev"), loss, current, restorable_version: last_written }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::assembly::description::assembly;
+use crate::assembly::description::assembly_files;
 use crate::error::{Code, Result};
 use crate::name::RecordKey;
 use crate::state::conversion::convert;
@@ -186,8 +186,9 @@ fn a_revision_is_built_from_what_an_earlier_version_has_kept() {
 #[test]
 fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
     let mut record = Record::new(&key());
-    let deleted =
-        |record: &Record| crate::run::stack::references::followers::deleted_resource(record, &revision());
+    let deleted = |record: &Record| {
+        crate::run::stack::references::followers::resource_deleted_by_failed_run(record, &revision())
+    };
     assert_eq!(deleted(&record).unwrap(), "Child");
     record.put_resource(&"Child".into(), ResourceState::new(NESTED, "child"));
     assert_eq!(deleted(&record).unwrap(), "Child~Q");
@@ -198,7 +199,7 @@ fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
 #[test]
 fn a_repeated_deploy_has_the_same_revision() {
     let stacks = [(key(), revision().description())].into();
-    let files = assembly(&"123456789012".parse().unwrap(), &stacks);
+    let files = assembly_files(&"123456789012".parse().unwrap(), &stacks);
     let template = |name: &str| serde_json::from_slice::<Value>(&files[name]).unwrap();
     let templates = [("", "Web.template.json"), ("Child", "Web.Child.template.json")];
     let templates = templates.map(|(path, file)| (path.into(), template(file))).into();

@@ -22,7 +22,7 @@ const NOTICED_AT: &str = "cancelledAt";
 pub const FOLDER: &str = "cancellations/";
 
 /// Returns the key of the object that cancels a deploy.
-pub fn marker(run: &str) -> String {
+pub fn marker_key(run: &str) -> String {
     format!("{FOLDER}{run}")
 }
 

@@ -5,7 +5,7 @@
 //!
 //! The sweep is `scheduled/expiry.rs` of `save-state`. It narrows the stacks down with [`expiring_or_expired`],
 //! [`is_expired_and_unprotected`] and [`destroyable_groups`]. For each group that remains, it starts the run that
-//! [`destroy_of`] describes. `cdkdctl` calls [`obstacle`] to explain why an expired stack still exists.
+//! [`destroy_run_for`] describes. `cdkdctl` calls [`obstacle`] to explain why an expired stack still exists.
 //!
 //! The parameter `records` has an `Extract` of each state record. That is its key, together with either the part that
 //! has its expiry, exports and imports, or the error from reading it.
@@ -61,7 +61,7 @@ pub fn destroyable_groups(
     expired: &BTreeSet<RecordKey>,
     records: &[Extract<'_>],
 ) -> BTreeSet<BTreeSet<RecordKey>> {
-    let edges = Edges::on_record(records);
+    let edges = Edges::from_extracts(records);
     let mut groups = BTreeSet::new();
     for key in expired {
         let mut group = edges.dependents([key]);
@@ -143,7 +143,7 @@ fn stacks_that_need(key: &RecordKey, records: &[Extract<'_>]) -> Result<BTreeSet
     let no_export_filter = None;
     let scanned = scan::consumers(key, no_export_filter, records.iter().copied())?;
 
-    let mut dependents = Edges::on_record(records).dependents([key]);
+    let mut dependents = Edges::from_extracts(records).dependents([key]);
     dependents.extend(scanned.consumers.iter().map(|consumer| root_stack_of(&consumer.key)));
     dependents.remove(key);
     Ok(dependents)
@@ -151,7 +151,7 @@ fn stacks_that_need(key: &RecordKey, records: &[Extract<'_>]) -> Result<BTreeSet
 
 /// Returns the name and the input of the run that destroys a group. `expires_at` is the latest expiry in the group. The
 /// name changes only with each full day since that expiry, so Step Functions starts the run once a day at most.
-pub fn destroy_of(
+pub fn destroy_run_for(
     group: &BTreeSet<RecordKey>,
     expires_at: Timestamp,
     now: Timestamp,
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_destroy_is_started_once_a_day() {
-        let name = |now| destroy_of(&[key("A")].into(), Timestamp::from_millis(1000), now).0;
+        let name = |now| destroy_run_for(&[key("A")].into(), Timestamp::from_millis(1000), now).0;
         assert_eq!(name(Timestamp::from_millis(2000)), name(Timestamp::EPOCH + DAY));
         assert_ne!(name(Timestamp::from_millis(2000)), name(Timestamp::from_secs(1) + DAY));
     }

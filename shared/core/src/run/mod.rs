@@ -189,12 +189,12 @@ impl Run {
     }
 
     /// Returns the key of a document about the whole run in the runs bucket.
-    pub fn document(&self, name: &str) -> String {
+    pub fn document_key(&self, name: &str) -> String {
         format!("runs/{}/{name}", self.name)
     }
 
     /// Returns the key of a document about one of the run's stacks.
-    pub fn stack_document(&self, key: &RecordKey, name: &str) -> String {
+    pub fn stack_document_key(&self, key: &RecordKey, name: &str) -> String {
         format!("runs/{}/{}/{}/{name}", self.name, key.stack, key.region)
     }
 }
@@ -370,7 +370,7 @@ mod tests {
         let text = json!({"stack": "Web~Db", "region": "eu-west-1", "nonce": "n"});
         let stack: StackRef = serde_json::from_value(text.clone()).unwrap();
         assert_eq!(json!(stack), text);
-        assert_eq!(run.stack_document(&stack.key(), "plan.json"), "runs/n/Web~Db/eu-west-1/plan.json");
+        assert_eq!(run.stack_document_key(&stack.key(), "plan.json"), "runs/n/Web~Db/eu-west-1/plan.json");
         serde_json::from_value::<StackRef>(json!({"stack": "a/b", "region": "eu-west-1"})).unwrap_err();
     }
 }

@@ -142,7 +142,7 @@ impl Schedule {
 
     /// Records that a step had nothing to do, so that [`waited_for`](Self::waited_for) names what that step has waited
     /// for instead. This does not end the step, which only [`finish`](Self::finish) does.
-    pub fn had_nothing_to_do(&mut self, address: &ResourceAddress) {
+    pub fn mark_idle(&mut self, address: &ResourceAddress) {
         self.idle.insert(address.to_owned());
     }
 
@@ -192,12 +192,12 @@ impl Schedule {
     }
 
     /// The number of running steps.
-    pub fn running(&self) -> usize {
+    pub fn running_count(&self) -> usize {
         self.running.len()
     }
 
     /// The number of steps that are done.
-    pub fn done(&self) -> usize {
+    pub fn done_count(&self) -> usize {
         self.steps.iter().filter(|step| self.done.contains_key(&step.id)).count()
     }
 
@@ -272,7 +272,7 @@ mod tests {
                 schedule.finish(&id.into(), true);
             }
             for id in idle.split_whitespace() {
-                schedule.had_nothing_to_do(&id.into());
+                schedule.mark_idle(&id.into());
             }
             assert_eq!(
                 schedule.waited_for(&"x".into()).map(ResourceAddress::as_str),
@@ -343,7 +343,7 @@ mod tests {
         schedule.finish(&"a".into(), false);
         schedule.stop();
         assert_eq!(schedule.start(), None);
-        assert_eq!(schedule.running(), 0);
+        assert_eq!(schedule.running_count(), 0);
         assert!(!schedule.is_done());
     }
 }

@@ -61,7 +61,7 @@ impl CallRate {
     }
 
     /// Notes that a call was answered, and whether it was throttled. `sent` is when it was made.
-    pub fn answered(&mut self, sent: Timestamp, now: Timestamp, throttled: bool) {
+    pub fn record_response(&mut self, sent: Timestamp, now: Timestamp, throttled: bool) {
         while self.accepted.front().is_some_and(|at| *at <= now - Duration::from_secs(1)) {
             self.accepted.pop_front();
         }
@@ -133,7 +133,11 @@ mod tests {
                     && rate.take_turn(Timestamp::from_millis(now)).is_none()
                 {
                     let is_accepted = left >= 1.0;
-                    rate.answered(Timestamp::from_millis(now), Timestamp::from_millis(now), !is_accepted);
+                    rate.record_response(
+                        Timestamp::from_millis(now),
+                        Timestamp::from_millis(now),
+                        !is_accepted,
+                    );
                     if is_accepted {
                         left -= 1.0;
                         accepted += 1;

@@ -136,7 +136,7 @@ pub fn lookup(type_name: &str) -> Option<Cow<'static, TypeSchema>> {
 }
 
 /// Whether the table has a type. `lookup` cannot tell that, because it also returns a schema for many other names.
-pub fn is_listed(type_name: &str) -> bool {
+pub fn is_in_table(type_name: &str) -> bool {
     Entry::find(type_name).is_some()
 }
 
@@ -565,7 +565,7 @@ mod tests {
             })
         );
         for registered in ["AWS::S3::Newest", "Acme::Monitoring::Check"] {
-            assert!(!is_listed(registered) && !lookup(registered).unwrap().provisionable(), "{registered}");
+            assert!(!is_in_table(registered) && !lookup(registered).unwrap().provisionable(), "{registered}");
         }
     }
 

@@ -50,7 +50,7 @@ impl<'a> SecretIdentifier<'a> {
     }
 
     /// Whether both name the same resource, whichever of them is concealed.
-    pub fn is(self, other: Self) -> bool {
+    pub fn is_same_resource(self, other: Self) -> bool {
         self.parent == other.parent && self.digest() == other.digest()
     }
 
@@ -116,8 +116,11 @@ mod tests {
             assert!(!stored.contains("da2-one"), "{stored}");
             assert_eq!(concealed(KEY, stored), *stored);
             assert_eq!((parse(id).plain().as_deref(), parse(stored).plain()), (Some(ids[0]), None));
-            assert!(parse(stored).is(parse(ids[0])));
-            assert!(!parse(stored).is(parse("api|da2-two")) && !parse(stored).is(parse("other|da2-one")));
+            assert!(parse(stored).is_same_resource(parse(ids[0])));
+            assert!(
+                !parse(stored).is_same_resource(parse("api|da2-two"))
+                    && !parse(stored).is_same_resource(parse("other|da2-one"))
+            );
         }
         assert_eq!(concealed("AWS::Lambda::Permission", "f|s"), "f|s");
     }

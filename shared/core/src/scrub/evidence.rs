@@ -27,7 +27,9 @@ use crate::schema::{self, PropertyPath};
 use crate::secrets::attribute_store::is_in_attribute_store;
 use crate::secrets::chance::{KnownTexts, is_arn, is_plain_word_or_number, names_credential};
 use crate::secrets::dynamic_reference::find_all;
-use crate::secrets::redactor::{Sensitivity, may_be_public, may_be_returned_id, may_be_setting};
+use crate::secrets::redactor::{
+    Sensitivity, is_field_without_credential_key, may_be_public, may_be_returned_id,
+};
 use crate::state::{Record, ResourceState};
 use crate::value::Secret;
 
@@ -55,7 +57,7 @@ pub struct Evidence {
     references_in_outputs: BTreeSet<String>,
     /// What the scrub has decided about each secret in the documents of stacks. The scrub examines the stacks first,
     /// and sets this field only for the documents of runs.
-    pub in_stacks: StackVerdicts,
+    pub stack_verdicts: StackVerdicts,
 }
 
 /// The dynamic references whose values were found in the documents of stacks.
@@ -153,11 +155,11 @@ impl Evidence {
         if self.has_leaked_in_stacks(secret) {
             return false;
         }
-        self.in_stacks.settings.contains(&secret.token) && may_be_public(secret, text)
+        self.stack_verdicts.settings.contains(&secret.token) && may_be_public(secret, text)
     }
 
     fn has_leaked_in_stacks(&self, secret: &Secret) -> bool {
-        self.in_stacks.leaked.contains(&secret.token)
+        self.stack_verdicts.leaked.contains(&secret.token)
     }
 
     /// Whether there is a sign that a setting was copied out of the secret: another tool has written the text into a
@@ -176,7 +178,7 @@ impl Evidence {
         if self.may_be_imported(secret, text) || self.has_leaked_in_stacks(secret) {
             return false;
         }
-        self.declared_outputs.contains(text) && may_be_setting(secret, text)
+        self.declared_outputs.contains(text) && is_field_without_credential_key(secret, text)
     }
 
     /// Whether the plaintext may have reached the stack through the output of another stack. For example, another tool

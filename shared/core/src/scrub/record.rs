@@ -56,7 +56,7 @@ const DESCRIPTIVE_FIELDS: [&str; 5] =
 /// A scrub spends most of its time on parsing, and most records have no sign of a secret. For such a record, only the
 /// fields that [`producers`] needs are returned. So the result must not be passed to `clean`, which needs the whole
 /// record.
-pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
+pub fn parse_for_discovery(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
     #[derive(Deserialize)]
     struct Reads {
         #[serde(default)]

@@ -503,7 +503,7 @@ impl Report {
             secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
         let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
 
-        let delivery = match self.command_to_deliver() {
+        let delivery = match self.command_after_rotation() {
             Some(command) => format!(", and give the resources the new values with {command}"),
             None => String::new(),
         };
@@ -516,7 +516,7 @@ impl Report {
     /// Returns the command that the user runs after rotating the secrets. It reverts the drift of the stacks with
     /// leaks, and so sends the new values to their resources. Returns `None` if no stack has a leak, because the
     /// command without stacks would revert the drift of other apps too.
-    fn command_to_deliver(&self) -> Option<NextCommand> {
+    fn command_after_rotation(&self) -> Option<NextCommand> {
         let mut stacks = Vec::new();
         for examined in self.examined.iter().filter(|examined| !examined.secrets.is_empty()) {
             if let Owner::Stack(key) = &examined.owner {

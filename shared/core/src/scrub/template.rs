@@ -48,7 +48,7 @@ pub fn may_have_secrets(template: &[u8]) -> bool {
 }
 
 /// Returns the dynamic references that are written in one piece. Those that are built with `Fn::Join` are found by [`template_values`].
-pub fn references(template: &[u8]) -> BTreeSet<Secret> {
+pub fn literal_references(template: &[u8]) -> BTreeSet<Secret> {
     let text = String::from_utf8_lossy(template);
     find_all(&text).iter().map(DynamicReference::secret).collect()
 }
@@ -73,7 +73,11 @@ pub fn template_values(
         None => placeholder_stack_id(account, key),
     };
     let stack_name = key.stack.flattened();
-    let pseudo = PseudoParameters { stack_name, stack_id, ..selection::pseudo(key, account, &[]) };
+    let pseudo = PseudoParameters {
+        stack_name,
+        stack_id,
+        ..selection::placeholder_pseudo_parameters(key, account, &[])
+    };
 
     let recorded_parameters = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
     let sources = ParameterSources {

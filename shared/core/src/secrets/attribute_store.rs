@@ -46,7 +46,7 @@ const BASE64_TYPE_NAME: &str = "Fn::Base64";
 
 /// Returns the name of a new store, which is derived from `seed`. A repeated try has to give the same `seed`, so that
 /// it finds the same store.
-pub fn name(seed: &str) -> String {
+pub fn new_store_name(seed: &str) -> String {
     PREFIX.chars().chain(Digest::compute(seed.as_bytes()).to_string().chars().take(32)).collect()
 }
 
@@ -354,16 +354,16 @@ mod tests {
 
     #[test]
     fn a_value_keeps_its_reference_and_only_unused_values_make_room() {
-        let mut store = AttributeStore::new(&name("seed"), "");
+        let mut store = AttributeStore::new(&new_store_name("seed"), "");
         let reference = store.keep("in use", "secret");
-        assert_eq!(store_named_in(&reference), Some(name("seed").as_str()));
+        assert_eq!(store_named_in(&reference), Some(new_store_name("seed").as_str()));
 
         for number in 0..40 {
             assert_ne!(store.keep(&format!("{number:04000}"), "secret"), reference);
             assert_eq!(store.keep("in use", "secret"), reference);
             let content = store.new_content().unwrap();
             assert!(content.len() <= MAX_STORE_BYTES);
-            store = AttributeStore::new(&name("seed"), &content);
+            store = AttributeStore::new(&new_store_name("seed"), &content);
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::arn::Arn;
 
 /// The length of the longest text that can count as a plain word or number. A longer value hardly ever occurs by
 /// chance.
-pub(super) const LONGEST_BY_CHANCE: usize = 15;
+pub(super) const MAX_PLAIN_WORD_LENGTH: usize = 15;
 
 /// A name that contains one of these texts refers to a credential, even if the text spans several words, as `apikey`
 /// does in `STRIPE_API_KEY`.
@@ -96,7 +96,7 @@ pub(crate) fn is_plain_word_or_number(text: &str) -> bool {
     };
     let is_in_capitals = text.iter().all(u8::is_ascii_uppercase);
     let is_number = text.iter().all(u8::is_ascii_digit);
-    text.len() <= LONGEST_BY_CHANCE && (is_word || is_in_capitals || is_number)
+    text.len() <= MAX_PLAIN_WORD_LENGTH && (is_word || is_in_capitals || is_number)
 }
 
 /// Whether a part of a text has letters next to it, as `prod` has in `products`.

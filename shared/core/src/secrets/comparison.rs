@@ -94,7 +94,7 @@ impl UndecidedValue {
     pub fn find_in<'m>(&self, model: &'m Value, properties: &Value) -> Vec<&'m Value> {
         let mut candidates = vec![model];
         let mut desired = properties;
-        for segment in json::segments(&self.pointer) {
+        for segment in json::pointer_segments(&self.pointer) {
             if desired.is_array()
                 && let Ok(index) = segment.parse::<usize>()
             {

@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 
 use super::attribute_store::{is_in_attribute_store, is_kept_on_suspicion};
 use super::chance::{
-    KnownTexts, LONGEST_BY_CHANCE, is_address, is_arn, is_credential_by_key, is_inside_word,
+    KnownTexts, MAX_PLAIN_WORD_LENGTH, is_address, is_arn, is_credential_by_key, is_inside_word,
     is_plain_word_or_number, may_be_id, names_credential, names_resource,
 };
 use super::dynamic_reference::{HEAD, TAIL, find_all};
@@ -159,7 +159,8 @@ impl SearchedValue {
             return false;
         }
 
-        let is_shown_setting = shown_in_outputs.contains(plain) && may_be_setting(&self.secret, plain);
+        let is_shown_setting =
+            shown_in_outputs.contains(plain) && is_field_without_credential_key(&self.secret, plain);
         !is_shown_setting && !may_be_returned_id(&self.secret, plain)
     }
 
@@ -203,7 +204,7 @@ fn sensitivity_of_field(key: &str, plain: &str, is_referred_to: bool) -> Sensiti
 /// Whether a setting is a short name such as a region or a stage, a path, an address with or without `user@`, or a
 /// dynamic reference. Such texts stand all over an app, even if the app reads them from a secret in one place.
 fn may_occur_by_chance(setting: &str) -> bool {
-    let is_short_name = setting.len() <= LONGEST_BY_CHANCE && !setting.contains(' ');
+    let is_short_name = setting.len() <= MAX_PLAIN_WORD_LENGTH && !setting.contains(' ');
     let is_reference_or_path = setting.contains(HEAD) || setting.starts_with('/');
     let after_user = setting.rsplit('@').next().unwrap_or(setting);
     is_short_name || is_reference_or_path || is_address(after_user)
@@ -542,7 +543,7 @@ pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
 
 /// Whether a secret is a field whose key does not name a credential. Unlike `may_be_public`, this accepts the field
 /// `url` even if the URL contains a password.
-pub(crate) fn may_be_setting(secret: &Secret, plain: &str) -> bool {
+pub(crate) fn is_field_without_credential_key(secret: &Secret, plain: &str) -> bool {
     !is_in_attribute_store(secret) && json_key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
 }
 

@@ -18,14 +18,15 @@ use super::changes::masked;
 use super::changes::pins::Pins;
 use super::changes::snapshots::{Capture, Freshness};
 use super::checks::validation::{
-    check_length, check_missing_stack, check_names, check_parts, check_service_only, location,
+    check_length, check_names, check_parts, check_single_resource_stack, check_without_cloud_control,
+    location,
 };
 use super::removal::deletes::{deletes_in, deletion_policy};
 use super::rollback::resources::{
     ROLLBACK, RollbackResources, cancel_deletes, cannot_return, no_longer_fits,
 };
 use super::values::planned_values::{PlannedChange, PlannedResources};
-use super::values::recorded::can_be_read;
+use super::values::recorded::can_read_missing_attribute;
 use super::{
     Operation, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested, patch,
     replacement_policy, typical_seconds, weights, with_stack_tags,
@@ -92,7 +93,7 @@ pub(crate) fn build_with_options(
         recreate,
         rollback_resources,
         is_adoption,
-        pins: Pins { tree, needs: &dependencies, record },
+        pins: Pins { tree, dependencies: &dependencies, record },
         warnings: RefCell::default(),
     };
 
@@ -348,14 +349,14 @@ impl Planner<'_> {
         let desired = self.desired_properties(address, schema)?;
 
         // cdkd deploys a type that Cloud Control lacks by direct calls, which support only the properties that cdkd
-        // knows. `check_service_only` refuses other properties, unless an adoption leaves the resource in its
+        // knows. `check_without_cloud_control` refuses other properties, unless an adoption leaves the resource in its
         // CloudFormation stack. Such a resource has an `Address` in that stack.
         let stays_in_cloudformation =
             self.is_adoption || state_of_same_type.is_some_and(|state| Address::from_state(state).is_some());
-        check_service_only(type_name, &desired, stays_in_cloudformation)?;
+        check_without_cloud_control(type_name, &desired, stays_in_cloudformation)?;
         // A replacement would be created outside of the CloudFormation stack. So the check runs again for a new
         // resource, and its error is returned below if the step turns out to be a replacement.
-        let check_of_replacement = check_service_only(type_name, &desired, self.is_adoption);
+        let check_of_replacement = check_without_cloud_control(type_name, &desired, self.is_adoption);
         let uses_changing_value = self.planned_values.likelihood_of_used_values.get().is_some();
 
         let tags = self.tree.tags(&address.stack(), self.value_sources())?;
@@ -402,7 +403,7 @@ impl Planner<'_> {
                 RequiredChange::Same if uses_changing_value || may_be_outdated => {
                     (Operation::Check, Vec::new())
                 }
-                RequiredChange::Same if differs_on_record(state, resource, dependencies) => {
+                RequiredChange::Same if has_outdated_metadata(state, resource, dependencies) => {
                     (Operation::Note, Vec::new())
                 }
                 RequiredChange::Same => return Ok(None),
@@ -689,7 +690,7 @@ impl Planner<'_> {
         let is_unrecorded = |reason: &Reason| match reason {
             Reason::Pending { address, attribute: Some(name) } => {
                 self.planned_values.planned_change(address) != PlannedChange::New
-                    && self.record.view(address).is_some_and(|state| can_be_read(state, name))
+                    && self.record.view(address).is_some_and(|state| can_read_missing_attribute(state, name))
             }
             _ => false,
         };
@@ -708,7 +709,7 @@ impl Planner<'_> {
         state: Option<ResourceState>,
     ) -> Result<Step> {
         if let Some(state) = &state {
-            check_missing_stack(
+            check_single_resource_stack(
                 &self.tree.stack(&StackPath::ROOT)?.key,
                 address,
                 state,
@@ -782,7 +783,7 @@ fn in_recorded_form(schema: &TypeSchema, properties: Node, tags: &Map<String, Va
 
 /// Whether only the record needs an update: the recorded dependencies or policies differ from the template, or a failed delete is
 /// still noted for the resource.
-pub(crate) fn differs_on_record(
+pub(crate) fn has_outdated_metadata(
     state: &ResourceState,
     resource: &Resource,
     needs: &[ResourceAddress],

@@ -119,7 +119,7 @@ fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s St
 /// The `exported` resources have to be finished. An importing cdkd stack waits for a resource by itself, but a
 /// CloudFormation stack that imports from a proxy stack cannot. So the caller passes these resources only if the stack
 /// has a proxy stack.
-pub(crate) fn stabilize_later(
+pub(crate) fn unawaited_resources(
     applies: &[Step],
     needs: &[Needs],
     exported: &BTreeSet<&LogicalId>,
@@ -285,7 +285,8 @@ mod tests {
                 "Dependent" => vec![named.into()],
                 _ => Vec::new(),
             });
-            let later = stabilize_later(&applies, &needs, &BTreeSet::from([&LogicalId::unchecked(exported)]));
+            let later =
+                unawaited_resources(&applies, &needs, &BTreeSet::from([&LogicalId::unchecked(exported)]));
             let expected: &[&str] = if expected { &["Site"] } else { &[] };
             assert_eq!(later.iter().collect::<Vec<_>>(), expected, "{dependent:?}, {named}, {exported}");
         }

@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 pub(crate) use adoption::resource_import::{adopt_existing, check_id_of_policy, no_identifier};
 pub use adoption::stack::{adopt, check_adoption, warn_of_unadopted_resources};
 pub use build::{build, is_wanted};
-pub(crate) use build::{build_with_options, differs_on_record, is_wanted_in};
+pub(crate) use build::{build_with_options, has_outdated_metadata, is_wanted_in};
 pub(crate) use changes::diff::{changes_shared_list, copy_equivalent_spelling, kept_by_aws, shared_lists};
 pub use changes::diff::{
     comparable, complete_patch, depends_on_model, keep_items_of_others, patch, without_unsendable_parts,
@@ -44,15 +44,15 @@ pub use changes::diff::{
 pub use changes::echoes::drop_refused_echoes;
 pub(crate) use changes::echoes::has_refused_echoes;
 pub use changes::replacement::{PropertyChange, RequiredChange, check_identity};
-pub(crate) use changes::replacement::{fixed_identity, is_deleted_first, replacement_policy};
+pub(crate) use changes::replacement::{colliding_properties, is_deleted_first, replacement_policy};
 pub(crate) use changes::rotation::{changed_generator, overwrites_secret, refresh_secrets};
 pub(crate) use changes::tags::changes_tags;
 pub use changes::tags::{is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags};
-pub(crate) use checks::validation::check_service_only;
 pub use checks::validation::check_types;
+pub(crate) use checks::validation::check_without_cloud_control;
 pub use coordination::Coordination;
 pub use early::can_use_early;
-pub(crate) use early::{early_needs, is_usable_early, stabilize_later};
+pub(crate) use early::{early_needs, is_usable_early, unawaited_resources};
 pub(crate) use iam_propagation::{
     changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions,
 };
@@ -60,7 +60,7 @@ use indexmap::IndexMap;
 pub use nested::new_stack_id;
 pub(crate) use order::dependencies_first;
 pub use order::{typical_seconds, weights};
-pub(crate) use permission_changes::denying;
+pub(crate) use permission_changes::ids_with_denials;
 pub use removal::deletes::{Retained, deletes, destroy};
 pub(crate) use removal::deletes::{deletes_in, is_deleted_by_policy, is_deleting, policy_of};
 pub(crate) use removal::parts::deleted_with_parent;
@@ -461,7 +461,7 @@ impl Step {
     }
 
     /// Whether the deploy has to check that no other stack uses the resource, before the step replaces it.
-    pub fn may_be_held(&self) -> bool {
+    pub fn needs_consumer_check(&self) -> bool {
         let may_replace_exposed_resource = self.may_replace && self.is_exposed;
         may_replace_exposed_resource || !self.exports.is_empty()
     }

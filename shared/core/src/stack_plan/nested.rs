@@ -8,7 +8,7 @@
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::build::{Action, Planner, differs_on_record};
+use super::build::{Action, Planner, has_outdated_metadata};
 use super::{Operation, Step};
 use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
@@ -119,7 +119,7 @@ impl Planner<'_> {
                     (Operation::Update, why)
                 } else if may_change {
                     (Operation::Check, why)
-                } else if differs_on_record(state, resource, dependencies) {
+                } else if has_outdated_metadata(state, resource, dependencies) {
                     (Operation::Note, why)
                 } else {
                     return Ok(None);

@@ -163,7 +163,7 @@ pub(crate) fn can_be_marked(schema: &TypeSchema, properties: &Value) -> bool {
 ///
 /// The client token in the tag `cdkd:token` proves `Own`. The name of a stack in a tag can only show that the resource
 /// is `Foreign`. Returns `None` if the tags do not tell, and never `Gone`.
-pub(crate) fn by_marks(
+pub(crate) fn ownership_by_tags(
     schema: &TypeSchema,
     state: &ResourceState,
     taint: Option<Taint>,
@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(Taint::from_state(&state), Some(Taint::Unproven));
         let schema = schema::lookup(state.resource_type()).unwrap();
         let owner = |key: &str, value: &str| {
-            by_marks(
+            ownership_by_tags(
                 &schema,
                 &state,
                 None,

@@ -637,8 +637,11 @@ fn p14_cloudformation_reads_the_password_of_a_domain_but_no_secret_in_user_data(
     for (type_name, properties, is_accepted) in
         [("AWS::OpenSearchService::Domain", domain, true), ("AWS::EC2::Instance", instance, false)]
     {
-        let checked =
-            super::check_service_only(&type_name.into(), &placeholders::lift(&properties, None), false);
+        let checked = super::check_without_cloud_control(
+            &type_name.into(),
+            &placeholders::lift(&properties, None),
+            false,
+        );
         assert_eq!(checked.is_ok(), is_accepted, "{type_name}");
     }
 }

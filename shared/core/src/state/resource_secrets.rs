@@ -44,7 +44,7 @@ impl ResourceState {
 
     /// Like `set_attributes`, but also remembers the attribute store to which the attributes refer, if there is one.
     /// That store is later deleted with the resource.
-    pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
+    pub(crate) fn set_attributes_and_store(&mut self, attributes: Map<String, Value>) {
         let store = attributes.values().flat_map(json::strings).find_map(attribute_store::store_named_in);
         if let Some(store) = store {
             self.change_cdkd_metadata(|metadata| metadata.attribute_store.set(Some(store.to_owned())));
@@ -130,7 +130,11 @@ impl ResourceState {
     /// Sets the properties in stored form, and the notes about their secrets. Both arguments come from
     /// `SecretPlaceholders::substitute`: `with_placeholders` is the properties with a numbered placeholder for each
     /// secret, and `placeholders` has the secrets.
-    pub fn set_marked(&mut self, with_placeholders: &Value, placeholders: &SecretPlaceholders) {
+    pub fn set_properties_from_placeholders(
+        &mut self,
+        with_placeholders: &Value,
+        placeholders: &SecretPlaceholders,
+    ) {
         self.set_properties(placeholders.stored(with_placeholders));
         self.set_notes(placeholders.notes(with_placeholders));
     }
@@ -147,9 +151,9 @@ impl ResourceState {
         let Ok((with_placeholders, placeholders)) = SecretPlaceholders::substitute(&properties) else {
             return;
         };
-        self.set_marked(&with_placeholders, &placeholders);
+        self.set_properties_from_placeholders(&with_placeholders, &placeholders);
 
-        let all_pointers = [self.respelled_by(nonce), pointers.to_vec()].concat();
+        let all_pointers = [self.pointers_respelled_by(nonce), pointers.to_vec()].concat();
         self.change_cdkd_metadata(|metadata| {
             metadata.respelled.set_items(all_pointers);
             metadata.respelled_by.set(Some(nonce.to_owned()));
@@ -162,7 +166,7 @@ impl ResourceState {
     /// Returns `None` if the run has respelled nothing, if the resource was replaced, or if any other property differs
     /// from `earlier`.
     pub(crate) fn with_respelling_undone(&self, earlier: &Self, nonce: &str) -> Option<Self> {
-        let pointers = self.respelled_by(nonce);
+        let pointers = self.pointers_respelled_by(nonce);
         if pointers.is_empty() || !self.is_same_resource(earlier) {
             return None;
         }
@@ -187,8 +191,10 @@ impl ResourceState {
     /// Returns `None` if none of the respelled properties was plain text, or if the resource was replaced since
     /// `earlier`.
     pub(crate) fn with_plain_texts_from(&self, earlier: &Self, nonce: &str) -> Option<Self> {
-        let (plain_pointers, secret_pointers): (Vec<String>, Vec<String>) =
-            self.respelled_by(nonce).into_iter().partition(|pointer| earlier.has_plain_text_at(pointer));
+        let (plain_pointers, secret_pointers): (Vec<String>, Vec<String>) = self
+            .pointers_respelled_by(nonce)
+            .into_iter()
+            .partition(|pointer| earlier.has_plain_text_at(pointer));
         if plain_pointers.is_empty() || !self.is_same_resource(earlier) {
             return None;
         }
@@ -209,7 +215,7 @@ impl ResourceState {
     }
 
     /// Returns the JSON pointers that the run with this nonce has [respelled](Self::respell).
-    pub(crate) fn respelled_by(&self, nonce: &str) -> Vec<String> {
+    pub(crate) fn pointers_respelled_by(&self, nonce: &str) -> Vec<String> {
         if self.cdkd_metadata().respelled_by.as_str() != Some(nonce) {
             return Vec::new();
         }

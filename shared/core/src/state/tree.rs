@@ -106,7 +106,7 @@ pub fn prune(record: &mut Record) {
 
 /// Creates the resource state of a nested stack whose resources a run is about to create. It is recorded first, so that these
 /// resources can be found even if the run dies. It contains only the id of the stack.
-pub fn unfinished(stack_id: &str) -> ResourceState {
+pub fn unfinished_stack_state(stack_id: &str) -> ResourceState {
     let mut state = ResourceState::new(NESTED, stack_id);
     state.set_unfinished();
     state
@@ -132,18 +132,18 @@ pub fn stabilizing_resources(record: &Record) -> Vec<ResourceAddress> {
 
 /// Returns resource states for the nested stacks that are not in the record yet. They are recorded before anything is created in
 /// these stacks. `stack_ids` has the `AWS::StackId` of each nested stack.
-pub fn missing<'n>(
+pub fn states_of_missing_stacks<'n>(
     record: &Record,
     stack_ids: impl IntoIterator<Item = (&'n StackPath, &'n String)>,
 ) -> Vec<(ResourceAddress, ResourceState)> {
     stack_ids
         .into_iter()
         .filter(|(path, _)| record.view(path).is_none())
-        .map(|(path, stack_id)| (path.address(), unfinished(stack_id)))
+        .map(|(path, stack_id)| (path.address(), unfinished_stack_state(stack_id)))
         .collect()
 }
 
-/// Returns the nested stacks that were recorded as `unfinished` and that still contain nothing, the innermost first.
+/// Returns the nested stacks that were recorded as unfinished and that still contain nothing, the innermost first.
 /// Their resource states can be removed. `is_busy` says whether a stack has to stay all the same, for example because a
 /// call in it may be under way.
 pub(crate) fn empty_unfinished(
@@ -362,7 +362,7 @@ mod tests {
         let ids: BTreeMap<StackPath, String> = [("Child", "arn:c"), ("New", "arn:n"), ("New~Inner", "arn:i")]
             .map(|(p, i)| (p.into(), i.into()))
             .into();
-        let states = missing(&record, &ids);
+        let states = states_of_missing_stacks(&record, &ids);
         assert_eq!(states.iter().map(|(path, _)| path.as_str()).collect::<Vec<_>>(), ["New", "New~Inner"]);
         for (path, state) in states {
             assert!(state.is_unfinished());

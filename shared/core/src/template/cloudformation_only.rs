@@ -9,7 +9,7 @@
 //! and a changed policy is planned like a changed property. A *part* of a policy is one of its keys, such as
 //! `AutoScalingRollingUpdate`.
 //!
-//! `Template::parse` first calls `copy_macros_into_properties`. Then it calls `copy_attributes_into_properties`, or `remove_attributes`
+//! `Template::parse` first calls `copy_macros_into_properties`. Then it calls `copy_attributes_into_properties`, or `remove_creation_and_update_policies`
 //! if the template is marked with `BY_CLOUDFORMATION`. The other functions answer questions about the result.
 //!
 //! Source: AWS CloudFormation Template Reference, "`UpdatePolicy` attribute", "`CreationPolicy` attribute", "cfn-signal",
@@ -35,7 +35,7 @@ pub(crate) const ATTRIBUTES: [&str; 4] = ["CreationPolicy", "Metadata", TRANSFOR
 pub const TRANSFORM: &str = "Transform";
 
 /// The field in the `Metadata` of a template with which an adoption marks it as deployed by CloudFormation.
-/// `CreationPolicy` and `UpdatePolicy` are dropped from such a template ([`remove_attributes`]). So the record does not
+/// `CreationPolicy` and `UpdatePolicy` are dropped from such a template ([`remove_creation_and_update_policies`]). So the record does not
 /// have them, and the next deploy adds them as a change.
 pub(crate) const BY_CLOUDFORMATION: &str = "cdkd:by-cloudformation";
 
@@ -118,7 +118,7 @@ pub fn has_copied_attributes(type_name: &ResourceType, properties: &Value) -> bo
 }
 
 /// Whether cdkd does what a part of a policy says. `attribute` is `UpdatePolicy` or `CreationPolicy`.
-pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> bool {
+pub(super) fn is_policy_part_supported(resource: &Resource, attribute: &str, part: &str) -> bool {
     // `AutoScalingScheduledAction` keeps an update from resetting the size of a group. cdkd never resets it, because it sends only what
     // has changed in the template.
     if part == "AutoScalingScheduledAction" {
@@ -131,7 +131,7 @@ pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> 
 }
 
 /// Removes `CreationPolicy` and `UpdatePolicy` from all resources of a template that CloudFormation has deployed.
-pub(super) fn remove_attributes(resources: &mut IndexMap<LogicalId, Resource>) {
+pub(super) fn remove_creation_and_update_policies(resources: &mut IndexMap<LogicalId, Resource>) {
     for resource in resources.values_mut() {
         resource.creation_policy = Value::Null;
         resource.update_policy = Value::Null;

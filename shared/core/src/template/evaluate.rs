@@ -252,7 +252,7 @@ mod tests {
         assert_eq!(of("A").unwrap().stored().unwrap(), json!({"Ref": "eu-west-1"}));
         assert_eq!(of("C").unwrap(), Node::Map(IndexMap::new()));
         let error = of("B").unwrap_err();
-        let location = error.where_().unwrap();
+        let location = error.template_location().unwrap();
         assert_eq!(location.logical_id.as_deref(), Some("B"));
         assert_eq!(location.path.join("."), "Resources.B.Properties.Name.Fn::GetAtt");
     }
@@ -286,7 +286,7 @@ mod tests {
         fn any_expression_is_evaluated_or_refused(expression in any_expression()) {
             let stack = sample();
             if let Err(error) = stack.evaluate(&expression) {
-                prop_assert!(error.where_().is_some());
+                prop_assert!(error.template_location().is_some());
             }
         }
 

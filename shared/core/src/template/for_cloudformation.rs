@@ -180,7 +180,7 @@ pub fn with_literal_outputs<'o>(
 /// Reverts the edits of an adoption. The [pins] are not removed. Without them, CloudFormation would read Parameter
 /// Store again, and might replace an instance because there is a newer image.
 pub fn original(template: &Value) -> Value {
-    let mut template = probes::without(template);
+    let mut template = probes::without_probes(template);
     take_metadata(&mut template, ORIGINAL_PROTECTION);
     restore_output_expressions(&mut template);
     if let Some(resources) = template["Resources"].as_object_mut() {
@@ -256,7 +256,7 @@ mod tests {
         let mut changed = retained(&with_literal_outputs(&template, [("Id", "c-1")]));
         protection.add_to(&mut changed);
         let probe = probes::Probe { logical_id: "C".into(), attribute: "Url".into(), is_list: false };
-        let changed = probes::with(&changed, &[probe], "name");
+        let changed = probes::with_probes(&changed, &[probe], "name");
         assert_eq!((is_being_adopted(&template), is_being_adopted(&changed)), (false, true));
         assert_eq!(StackProtection::from_template(&changed), protection);
         assert_eq!(original(&changed), template);

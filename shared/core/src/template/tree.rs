@@ -24,7 +24,7 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use self::exports::{Export, StackImports};
-use super::analysis::check::{UnknownResources, pending};
+use super::analysis::check::{UnknownResources, unknown_until_created};
 use super::analysis::reads::{Reads, UnknownImports, reads};
 use super::{
     BoundParameters, Imports, Lookups, OutputValue, ParameterSources, PseudoParameters, Resource, Resources,
@@ -519,7 +519,7 @@ impl<'t> StackTree<'t> {
         let Some(stack) = self.stacks.get(path) else {
             // The tree lacks a nested stack whose condition is false, or whose parent has yet to be passed to `open`.
             // Its outputs count as unknown.
-            return Ok(pending(&path.address(), Some(attribute)));
+            return Ok(unknown_until_created(&path.address(), Some(attribute)));
         };
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
         match stack.template.outputs.get(name) {
@@ -617,7 +617,7 @@ impl Resources for StackResources<'_, '_> {
         match self.tree.stacks.get(&address_in_tree.nested_stack()) {
             Some(stack) => Node::text(stack.pseudo.stack_id.as_str()),
             // The nested stack has not been opened, so its id is unknown.
-            None => pending(&address_in_tree, None),
+            None => unknown_until_created(&address_in_tree, None),
         }
     }
 

@@ -20,7 +20,7 @@ use cdkd_core::references::{origins, scan};
 use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::plan::{PreparedStack, exports_to_hold};
 use cdkd_core::run::stack::references::{intent, retired_exports};
-use cdkd_core::run::stack::{Planned, StackChanges, before};
+use cdkd_core::run::stack::{Planned, StackChanges, with_withdrawn_exports_restored};
 use cdkd_core::run::steps::abort::{self, Keep};
 use cdkd_core::run::steps::clean_up::{republish_held, withdraw_held};
 use cdkd_core::run::steps::commit;
@@ -75,7 +75,9 @@ impl Run {
             there.map(|(path, record)| (path, record.clone())).collect();
         let record = StackRecords::new(self.key(), contents(&documents)).record;
         let mut known = journal::nested_paths(&record, changes);
-        known.extend(journal::removed_ids(&record, changes).into_iter().map(ResourceAddress::nested_stack));
+        known.extend(
+            journal::removed_addresses(&record, changes).into_iter().map(ResourceAddress::nested_stack),
+        );
         documents.retain(|path, _| path.is_empty() || known.contains(path));
         documents
     }
@@ -318,7 +320,7 @@ impl Run {
         let retired = self.retired(world, &records.record);
         let mut deletes =
             stack_plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
-        retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
+        retired_exports::keep_deployed(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
         Exposure::from_records(records.all_records().map(|(_, record)| record)).mark(&mut deletes);
         let doomed = DeletedResources::from_certain_deletes(&deletes, &records.record);
@@ -342,7 +344,10 @@ impl Run {
         let own_path = template.path();
         paths.insert(&own_path);
         let part = |path: &StackPath| {
-            let own = records.all_records().find(|(own, _)| *own == path).map(|(_, record)| before(record));
+            let own = records
+                .all_records()
+                .find(|(own, _)| *own == path)
+                .map(|(_, record)| with_withdrawn_exports_restored(record));
             let own = retired_exports::without_retired(
                 own.unwrap_or_else(|| Record::new(&records.key_of(path))),
                 retired.keys(),
@@ -406,7 +411,7 @@ impl Run {
         let found = contents(&self.memory.read);
         let begun = self.part().begun.clone();
         let Some(begun) = begun else { return };
-        let record_action = intent::roll_back(self.records_mut(), &found, &begun);
+        let record_action = intent::roll_back_intent(self.records_mut(), &found, &begun);
         self.memory.gone = record_action == RecordAction::Delete;
     }
 

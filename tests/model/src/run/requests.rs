@@ -155,7 +155,7 @@ impl Run {
             Effect::Poll { .. } => Reply::ProviderResult(Ok(success(None))),
             Effect::FindDelete { identifier, .. } => {
                 let gone = world.gone.contains(&identifier);
-                Reply::Found(Ok(gone.then(|| success(Some(identifier.into())))))
+                Reply::FoundDelete(Ok(gone.then(|| success(Some(identifier.into())))))
             }
             Effect::ReadModel { identifier, .. } => Reply::Model(Ok(world.model(&identifier))),
             // No create fails in this model.

@@ -165,7 +165,7 @@ pub fn failure(status: u16, code: &str, message: &str) -> Failure {
 }
 
 fn cancel(account: &Account, execution: &str) {
-    let marker = cancellation::marker(execution_name(execution));
+    let marker = cancellation::marker_key(execution_name(execution));
     account.s3.borrow_mut().write(UPLOADS_BUCKET, &marker, Vec::new(), None);
 }
 

@@ -237,7 +237,7 @@ impl Durations {
     /// A direct call needs one response of its service, and its resource may be pending afterwards.
     fn resource_ends(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
         // cdkd writes an inline policy with one direct call for each role, under another type.
-        if direct_calls::creates(type_name, properties) || type_name == "AWS::IAM::Policy" {
+        if direct_calls::can_create_directly(type_name, properties) || type_name == "AWS::IAM::Policy" {
             let usable =
                 self.response(&service_of(type_name)) + self.direct_create_seconds(type_name, "response");
             let pending = if operation == Operation::Create {

@@ -137,7 +137,7 @@ impl CloudFormation {
     /// Begins the update that reduces a stack to a proxy stack. The adopted resources leave the template, and stay
     /// in AWS because their `DeletionPolicy` is `Retain`.
     async fn reduce_to_proxy(&self, run: &Run, key: &RecordKey, template: &Value) -> Result<StackProgress> {
-        let source = self.runs.template_source(&run.stack_document(key, "proxy.json"), template).await?;
+        let source = self.runs.template_source(&run.stack_document_key(key, "proxy.json"), template).await?;
         // The first step of the adoption has set a stack policy that denies all updates. This update overrides that
         // policy, and leaves a policy that allows later updates of the proxy stack.
         let options = UpdateOptions {

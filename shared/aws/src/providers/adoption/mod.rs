@@ -51,7 +51,7 @@ use crate::tasks::{UNLIMITED, try_concurrently};
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 8;
 /// What CloudFormation shows instead of the value of a `NoEcho` parameter.
-pub(super) const HIDDEN: &str = "****";
+pub(super) const NO_ECHO_MASK: &str = "****";
 
 impl CloudFormation {
     fn client(&self, region: &Region) -> Client {
@@ -330,7 +330,7 @@ fn rollback_triggers_of(configuration: &RollbackConfiguration) -> Option<Rollbac
     let alarm_arns =
         configuration.rollback_triggers().iter().filter_map(|trigger| trigger.arn.clone()).collect();
     let minutes = configuration.monitoring_time_in_minutes().unwrap_or_default();
-    RollbackTriggers { alarm_arns, monitoring_time_minutes: minutes.unsigned_abs() }.if_any()
+    RollbackTriggers { alarm_arns, monitoring_time_minutes: minutes.unsigned_abs() }.if_any_alarm()
 }
 
 /// Reads the template and the resources of a stack, and its nested stacks.
@@ -371,7 +371,7 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
             fetched,
             notification_arns: stack.notification_arns().to_vec(),
             role: stack.role_arn.clone(),
-            outputs: output_names.filter(|name| !probes::is_probe(name)).collect(),
+            outputs: output_names.filter(|name| !probes::is_probe_output(name)).collect(),
             exports: output_names_by_export(&stack),
             rollback_triggers: stack.rollback_configuration().and_then(rollback_triggers_of),
             nested,
@@ -404,7 +404,7 @@ fn visible_parameters(stack: &Stack) -> Map<String, Value> {
         let (Some(name), Some(value)) = (parameter.parameter_key(), parameter.parameter_value()) else {
             continue;
         };
-        if value != HIDDEN && !pins::is_pin(name) {
+        if value != NO_ECHO_MASK && !pins::is_pin(name) {
             values.insert(name.to_owned(), json!(value));
         }
     }
@@ -413,7 +413,8 @@ fn visible_parameters(stack: &Stack) -> Map<String, Value> {
 
 /// Returns the names of the `NoEcho` parameters, whose values CloudFormation hides.
 fn hidden_parameter_names(stack: &Stack) -> Vec<String> {
-    let hidden = stack.parameters().iter().filter(|parameter| parameter.parameter_value() == Some(HIDDEN));
+    let hidden =
+        stack.parameters().iter().filter(|parameter| parameter.parameter_value() == Some(NO_ECHO_MASK));
     hidden.filter_map(|parameter| parameter.parameter_key.clone()).collect()
 }
 

@@ -199,10 +199,11 @@ impl<'r> Retention<'r> {
         let Some(batch) = probing.next_probes(wanted_attributes, template)? else { return Ok(false) };
 
         // The probes write to a temporary secret. The name of a deleted secret is not free at once, so each try uses a new name.
-        let secret_name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));
+        let secret_name =
+            attribute_store::new_store_name(&format!("{stack_id} {}", settings::now().as_millis()));
         // CloudFormation may refuse the template. The stack then lacks the probes, as it does after a failed update.
         // So the refusal is ignored: the next call of `next_probes` tries the probes again or gives them up.
-        update.begin(&probes::with(template, &batch, &secret_name)).await?;
+        update.begin(&probes::with_probes(template, &batch, &secret_name)).await?;
         probing.note_sent(batch);
         self.save().await?;
         Ok(true)

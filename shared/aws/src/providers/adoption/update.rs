@@ -218,7 +218,7 @@ impl Update<'_> {
 
     /// Returns the template in the form for a request: inline, or as a URL in S3 if it is too long.
     async fn template_source(&self, template: &Value) -> Result<TemplateSource> {
-        let key = self.run.document(&format!("retained/{}.json", self.name()));
+        let key = self.run.document_key(&format!("retained/{}.json", self.name()));
         self.cloudformation.runs.template_source(&key, template).await
     }
 

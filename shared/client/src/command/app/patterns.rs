@@ -13,7 +13,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
 use cdkd_core::assembly::stacks::glob::glob_matches;
-use cdkd_core::assembly::stacks::select::{find_stacks, stack_not_found, unambiguous_name};
+use cdkd_core::assembly::stacks::select::{find_stacks, stack_not_found_error, unambiguous_name};
 use globset::{GlobBuilder, GlobMatcher};
 
 /// Indices in [`Assembly::stacks`].
@@ -148,7 +148,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
 pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Indices> {
     let found = matches(assembly, words, wildcards)?;
     match found.unknown.first() {
-        Some(word) => Err(stack_not_found(assembly, word).into()),
+        Some(word) => Err(stack_not_found_error(assembly, word).into()),
         None => Ok(found.stacks),
     }
 }
@@ -190,7 +190,7 @@ fn names_after_exclusions(assembly: &Assembly, words: &[String], account: &str) 
         }
     }
     if names.is_empty() {
-        return Err(stack_not_found(assembly, &words.join(" ")).into());
+        return Err(stack_not_found_error(assembly, &words.join(" ")).into());
     }
     Ok(names)
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use cdkd_client::Result;
 use cdkd_core::assembly::manifests::tree::Assembly;
-use cdkd_core::assembly::stacks::select::stack_not_found;
+use cdkd_core::assembly::stacks::select::stack_not_found_error;
 
 use crate::app::patterns;
 use crate::app::patterns::Wildcards;
@@ -41,7 +41,7 @@ impl Stage {
     pub fn select(&self, words: &[String]) -> Result<Vec<String>> {
         let selected = patterns::select(&self.stacks, words, Wildcards::AlsoNames)?;
         if selected.is_empty() {
-            return Err(stack_not_found(&self.stacks, &words.join(" ")).into());
+            return Err(stack_not_found_error(&self.stacks, &words.join(" ")).into());
         }
         Ok(patterns::stacks_at(&self.stacks, &selected)
             .map(|stack| stack.artifact.display_name.clone())

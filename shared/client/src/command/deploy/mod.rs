@@ -37,7 +37,7 @@ use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
 use cdkd_core::name::RecordKey;
 use cdkd_core::render::result::{AssetCounts, ResultView};
-use cdkd_core::run::rollback::before_run;
+use cdkd_core::run::rollback::command_to_undo_run;
 use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
 use cdkd_core::run::steps::commit::is_warning_of_expiry;
 use clap::Args;
@@ -337,7 +337,7 @@ async fn with_outcome_of_alarm_rollback(
     let Ok(ended) = follow(client, execution, terminal).await else { return error };
     terminal.note(show::summary(&ended.view, terminal).trim_end());
     let stacks: Vec<RecordKey> = ended.view.stacks.iter().map(|stack| stack.summary.key()).collect();
-    let retry_command = before_run(&stacks, run_name);
+    let retry_command = command_to_undo_run(&stacks, run_name);
     let hint = match ended.error {
         None => RollbackReport::SUCCESS.to_owned(),
         Some(rollback_error) => {

@@ -435,12 +435,14 @@ impl PlanArguments {
             Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
                 accounts: plans.into_iter().map(|plan| plan.account).collect(),
                 runs: Ok(Vec::new()),
-                are_required: true,
+                requires_other_accounts: true,
             }),
             None => request.accounts()?,
         };
         // `None` means that the request concerns only the caller's account.
-        let Some(Accounts { accounts, runs, are_required }) = needed_accounts else { return Ok(()) };
+        let Some(Accounts { accounts, runs, requires_other_accounts: are_required }) = needed_accounts else {
+            return Ok(());
+        };
         let role_path = self.role_path.as_deref().unwrap_or("/");
         let is_dry_run = request.input.options.dry_run;
         let Connections { reached, denial } =

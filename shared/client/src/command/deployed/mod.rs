@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use cdkd_client::{Client, DeployedResource, Error, InCloudFormation, Result};
 use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
 use cdkd_core::assembly::stacks::bundling::with_dependencies;
-use cdkd_core::assembly::stacks::select::stack_not_found;
+use cdkd_core::assembly::stacks::select::stack_not_found_error;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 use futures::{StreamExt as _, stream};
@@ -172,7 +172,7 @@ impl Deployed<'_> {
         if in_app.is_empty() && found.unknown.is_empty() {
             return Err(unreachable_errors
                 .next()
-                .unwrap_or_else(|| stack_not_found(assembly, &words.join(" ")).into()));
+                .unwrap_or_else(|| stack_not_found_error(assembly, &words.join(" ")).into()));
         }
         for error in unreachable_errors {
             self.terminal.warn(&format!("{}, so it is left out", error.message));
@@ -291,7 +291,7 @@ impl Deployed<'_> {
             self.look_up(&assembly, &app.stacks, Wildcards::AlsoNames)?;
         for name in &not_in_app {
             if !is_exact_name(name) {
-                return Err(stack_not_found(&assembly, name).into());
+                return Err(stack_not_found_error(&assembly, name).into());
             }
             let region = self.config.region.as_deref().unwrap_or(client.region.as_str());
             stacks.entry(RecordKey::parse(name, region)?).or_default();

@@ -62,7 +62,7 @@ pub fn is_within(path: &str, asset: &str) -> bool {
 }
 
 /// Takes assets with their sizes, and returns those that get a part. The smallest stay in the main zip, as long as they fit together.
-pub fn worth_a_part<A: Ord>(assets: impl IntoIterator<Item = (A, u64)>) -> Vec<A> {
+pub fn assets_with_own_part<A: Ord>(assets: impl IntoIterator<Item = (A, u64)>) -> Vec<A> {
     let mut assets: Vec<(u64, A)> = assets.into_iter().map(|(asset, size)| (size, asset)).collect();
     assets.sort();
 
@@ -83,8 +83,11 @@ mod tests {
 
     #[test]
     fn small_assets_stay_in_the_first_zip_only_up_to_a_sum() {
-        assert_eq!(worth_a_part([("large", 1 << 30), ("code", 900), ("layer", 400 << 10)]), ["large"]);
-        assert_eq!(worth_a_part((0..100).map(|asset| (asset, 100 << 10))).len(), 95);
+        assert_eq!(
+            assets_with_own_part([("large", 1 << 30), ("code", 900), ("layer", 400 << 10)]),
+            ["large"]
+        );
+        assert_eq!(assets_with_own_part((0..100).map(|asset| (asset, 100 << 10))).len(), 95);
     }
 
     #[test]

@@ -82,7 +82,7 @@ fn unique_path<'m>(metadata: &'m Metadata, logical_id: &str) -> Option<&'m str> 
 }
 
 /// Returns the addresses of the resources that the app excludes from moves with `aws:cdk:do-not-refactor`.
-pub(crate) fn do_not_refactor(
+pub(crate) fn excluded_from_moves(
     constructs: &BTreeMap<ResourceAddress, Construct>,
     metadata: &Metadata,
 ) -> Vec<ResourceAddress> {

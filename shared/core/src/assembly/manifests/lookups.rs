@@ -38,7 +38,7 @@ const DUMMY_VALUES: [(&str, &str); 5] = [
 ];
 
 /// The evidence of whether a stack has made a lookup. `reader/documents.rs` collects it.
-pub(crate) struct Traces<'d> {
+pub(crate) struct LookupEvidence<'d> {
     /// Its templates and asset manifests.
     pub documents: Vec<&'d [u8]>,
     /// Whether any construct of the stack has an error annotation. A construct adds one if the CDK CLI has tried its
@@ -46,7 +46,7 @@ pub(crate) struct Traces<'d> {
     pub has_errors: bool,
 }
 
-impl Traces<'_> {
+impl LookupEvidence<'_> {
     fn has_dummy_value(&self, lookup: &MissingContext) -> bool {
         lookup.dummy_values.iter().any(|dummy| self.documents.iter().any(|text| has_word(text, dummy)))
     }
@@ -127,7 +127,7 @@ fn is_same_stack(one: &AssemblyStack, other: &AssemblyStack) -> bool {
 pub(crate) fn check<'d>(
     assembly: &Assembly,
     selected: &[&AssemblyStack],
-    traces_of: impl Fn(&AssemblyStack) -> Traces<'d>,
+    traces_of: impl Fn(&AssemblyStack) -> LookupEvidence<'d>,
 ) -> Result<()> {
     // The keys of the context values that a selected stack lacks, or may lack.
     let mut missing_keys = BTreeSet::new();
@@ -146,9 +146,9 @@ pub(crate) fn check<'d>(
 /// Whether a stack is among the possible `owners` of a lookup, and nothing shows that another one has made it.
 fn may_have_made_lookup<'d>(
     stack: &AssemblyStack,
-    traces: &Traces<'_>,
+    traces: &LookupEvidence<'_>,
     owners: &[&AssemblyStack],
-    traces_of: &impl Fn(&AssemblyStack) -> Traces<'d>,
+    traces_of: &impl Fn(&AssemblyStack) -> LookupEvidence<'d>,
 ) -> bool {
     if !owners.iter().any(|owner| is_same_stack(owner, stack)) {
         return false;

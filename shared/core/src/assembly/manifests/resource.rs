@@ -14,7 +14,7 @@ use super::metadata::Metadata;
 use super::tree::{Assembly, AssemblyStack};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::archive::path::folder;
-use crate::assembly::stacks::selection::pseudo;
+use crate::assembly::stacks::selection::placeholder_pseudo_parameters;
 use crate::assembly::templates::nested::nested_template_paths;
 use crate::error::{Code, Error, Result};
 use crate::json::to_utf8;
@@ -244,7 +244,9 @@ fn without_loops(document: &Value, stack: &AssemblyStack) -> Option<Value> {
     let key =
         RecordKey::parse(&stack.artifact.name, environment.region.as_deref().unwrap_or(SOME_REGION)).ok()?;
     let account = environment.account.as_deref().unwrap_or(SOME_ACCOUNT).parse().ok()?;
-    partial::without_loops(document.as_object()?, &pseudo(&key, &account, &[]), |template| {
-        partial::known_parameters(template, &ParameterSources::default())
-    })
+    partial::without_loops(
+        document.as_object()?,
+        &placeholder_pseudo_parameters(&key, &account, &[]),
+        |template| partial::known_parameters(template, &ParameterSources::default()),
+    )
 }

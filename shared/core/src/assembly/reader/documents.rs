@@ -12,7 +12,7 @@ use crate::address::StackPath;
 use crate::assembly::archive::path::folder;
 use crate::assembly::limits::MAX_NESTED_STACKS;
 use crate::assembly::manifests::asset_manifest::AssetManifest;
-use crate::assembly::manifests::lookups::Traces;
+use crate::assembly::manifests::lookups::LookupEvidence;
 use crate::assembly::manifests::metadata::{Level, Metadata};
 use crate::assembly::manifests::tree::AssemblyStack;
 use crate::assembly::manifests::validation;
@@ -78,7 +78,7 @@ impl AssemblyReader {
 
     /// Collects what shows whether a stack has made a context lookup that has no result: its documents, which may have a dummy value, and
     /// whether it has reported errors.
-    pub(super) fn traces_of_lookups(&self, stack: &AssemblyStack) -> Traces<'_> {
+    pub(super) fn traces_of_lookups(&self, stack: &AssemblyStack) -> LookupEvidence<'_> {
         let nested = self.nested_templates(stack).unwrap_or_default().by_path;
         let template_files = nested.values().map(|nested| &nested.file).chain([&stack.artifact.template]);
         let document_files = template_files.chain(&stack.asset_manifests);
@@ -89,7 +89,7 @@ impl AssemblyReader {
         let report = self.documents.get(validation::REPORT);
         let has_errors = annotations.iter().any(|annotation| annotation.level == Level::Error)
             || report.is_some_and(|report| validation::has_error_in(report, &stack.artifact.display_name));
-        Traces { documents, has_errors }
+        LookupEvidence { documents, has_errors }
     }
 
     /// Returns a document that has been supplied.

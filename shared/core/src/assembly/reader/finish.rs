@@ -103,7 +103,7 @@ impl AssemblyReader {
             nested_templates.chain([(StackPath::root(), template.as_slice())]),
             &metadata,
         );
-        let do_not_refactor = constructs::do_not_refactor(&constructs, &metadata);
+        let do_not_refactor = constructs::excluded_from_moves(&constructs, &metadata);
 
         // CDK 1 wrote the tags into the metadata. A tag of the artifact wins.
         let mut tags = artifact.tags;
@@ -152,7 +152,7 @@ fn add_stacks_of_app(selector: &StackSelector, selection: &mut Selection) {
         let Some(key) = selector.key_in_own_account(index) else { continue };
         selection.stack_paths.insert(key.clone(), stack.artifact.display_name.clone());
         selection.unselected.insert(key.clone(), stack.folder.clone());
-        selection.app.insert(key);
+        selection.stacks_of_app.insert(key);
     }
     for stack in &selection.stacks {
         selection.unselected.remove(&stack.key());

@@ -5,7 +5,7 @@
 
 use super::AssemblyReader;
 use crate::assembly::stacks::select::StackSelector;
-use crate::assembly::stacks::selection::{pseudo, sources};
+use crate::assembly::stacks::selection::{parameter_sources, placeholder_pseudo_parameters};
 use crate::assembly::templates::include::without_includes;
 use crate::template::{Links, ParameterSources, Template, links};
 
@@ -31,9 +31,11 @@ impl AssemblyReader {
         // Files for `AWS::Include` that have not been read count as empty.
         let document = without_includes(self.documents.get(&artifact.template)?);
         let template = Template::parse(&document, key.stack.as_str()).ok()?;
-        let sources =
-            sources(self.request.parameters.for_stack(artifact.names()), artifact.parameters.clone());
-        let pseudo = pseudo(&key, &self.request.account, &artifact.notification_arns);
+        let sources = parameter_sources(
+            self.request.parameters.for_stack(artifact.names()),
+            artifact.parameters.clone(),
+        );
+        let pseudo = placeholder_pseudo_parameters(&key, &self.request.account, &artifact.notification_arns);
         let mut stack_links = links(&template, &sources, &pseudo);
 
         // The links of nested stacks count as those of the root. The values that their parents pass are not known here.

@@ -95,11 +95,11 @@ impl AssemblyReader {
     pub fn read(request: Request, read_document: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Selection> {
         // Stacks that name no account belong to `request.account`.
         let home = None;
-        Self::read_from(home, request, read_document)
+        Self::read_with_home_account(home, request, read_document)
     }
 
     /// Does the same as [`Self::read`], but stacks that name no account belong to `home`.
-    pub(super) fn read_from(
+    pub(super) fn read_with_home_account(
         home: Option<&Account>,
         request: Request,
         read_document: impl Fn(&str) -> Option<Vec<u8>>,
@@ -107,9 +107,9 @@ impl AssemblyReader {
         Self::with_all_documents(home, request, read_document)?.finish()
     }
 
-    /// Returns the stacks that [`Self::read_from`] would select, without checking their assets and annotations.
+    /// Returns the stacks that [`Self::read_with_home_account`] would select, without checking their assets and annotations.
     /// `bundling.rs` needs that, because those checks refuse the assets of a stack whose bundling was skipped.
-    pub(super) fn select_from(
+    pub(super) fn select_with_home_account(
         home: &Account,
         request: Request,
         read_document: impl Fn(&str) -> Option<Vec<u8>>,

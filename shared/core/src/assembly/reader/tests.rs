@@ -129,7 +129,7 @@ fn an_error_names_the_missing_document() {
     let empty = app(&json!({"S": stack(&[])})).raw("t.json", b"");
     let error = open(&empty, request(&[])).unwrap_err();
     assert_eq!(error.code(), Code::InvalidTemplate);
-    assert_eq!(error.where_().unwrap().stack.as_deref(), Some("S"));
+    assert_eq!(error.template_location().unwrap().stack.as_deref(), Some("S"));
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn an_error_in_a_template_or_an_included_file_has_the_bare_name_of_the_stack() {
 
     for source in [including, malformed] {
         let error = open(&source, request(&[])).unwrap_err();
-        assert_eq!(error.where_().unwrap().stack.as_deref(), Some("S"), "{error}");
+        assert_eq!(error.template_location().unwrap().stack.as_deref(), Some("S"), "{error}");
     }
 }
 

@@ -34,7 +34,7 @@ pub struct Accounts {
     /// For example, `Api` is in the caller's account, and needs `Data` in another account. This is true for `deploy
     /// Data`, where a name matches only stacks of other accounts. It is also true if a glob matches both stacks,
     /// because `Api` needs a stack that the request names. It is false for `deploy Api`.
-    pub are_required: bool,
+    pub requires_other_accounts: bool,
 }
 
 /// The run that deploys the stacks of one account.
@@ -173,8 +173,11 @@ impl Splitter<'_> {
         let mut accounts_to_select: BTreeSet<&Account> =
             named.iter().filter_map(|index| self.account_by_stack.get(*index)).collect();
         while let Some(account) = accounts_to_select.pop_first() {
-            let selection =
-                AssemblyReader::read_from(Some(home), self.request_for(account, &wanted), read_document);
+            let selection = AssemblyReader::read_with_home_account(
+                Some(home),
+                self.request_for(account, &wanted),
+                read_document,
+            );
             if !self.request.exclusively
                 && let Ok(selection) = &selection
             {
@@ -195,7 +198,11 @@ impl Splitter<'_> {
         if accounts.iter().all(|account| account == home) {
             return None;
         }
-        Some(Accounts { accounts, runs: self.runs(selections, &named, &wanted), are_required })
+        Some(Accounts {
+            accounts,
+            runs: self.runs(selections, &named, &wanted),
+            requires_other_accounts: are_required,
+        })
     }
 
     /// Returns the runs for the selections, producers first. `wanted` has the `named` stacks, and the producers that

@@ -105,7 +105,8 @@ fn add_producers(
         }
 
         let account_request = Request { stacks: names, account, ..request.clone() };
-        let selected = AssemblyReader::select_from(&request.account, account_request, read_document);
+        let selected =
+            AssemblyReader::select_with_home_account(&request.account, account_request, read_document);
         for stack in selected.unwrap_or_default() {
             chosen.insert(stack.index);
             chosen.extend(stack.producers_in_other_accounts);

@@ -580,7 +580,7 @@ pub fn unambiguous_name(assembly: &Assembly, stack: &AssemblyStack) -> String {
 
 /// Creates the error for a name that no stack of the assembly has. Its hint contains the most similar name
 /// and lists the stacks.
-pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
+pub fn stack_not_found_error(assembly: &Assembly, pattern: &str) -> Error {
     let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
     let all_names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
     let suggestable_names = all_names.filter(|name| !last_parts_are_unlike(pattern, name));
@@ -636,8 +636,9 @@ fn requested_stacks(
     for pattern in &request.stacks {
         let matching_stacks = find_stacks(assembly, pattern);
         if matching_stacks.is_empty() {
-            errors
-                .push(nested_stack_requested(pattern).unwrap_or_else(|| stack_not_found(assembly, pattern)));
+            errors.push(
+                nested_stack_requested(pattern).unwrap_or_else(|| stack_not_found_error(assembly, pattern)),
+            );
         } else if let Some(in_account) = keep_own_account(assembly, request, &matching_stacks, notices) {
             selected.extend(in_account);
         } else {

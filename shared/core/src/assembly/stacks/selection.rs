@@ -32,10 +32,10 @@ pub struct Selection {
     /// The warnings that constructs left during synthesis.
     pub warnings: Vec<String>,
     /// All stacks that the app has in the account, also those that are not selected.
-    pub app: BTreeSet<RecordKey>,
-    /// The construct paths of the stacks in `app`.
+    pub stacks_of_app: BTreeSet<RecordKey>,
+    /// The construct paths of the stacks in `stacks_of_app`.
     pub stack_paths: BTreeMap<RecordKey, String>,
-    /// The stacks in `app` that are not selected, each with the folder of its stage, such as `assembly-Prod`. The
+    /// The stacks in `stacks_of_app` that are not selected, each with the folder of its stage, such as `assembly-Prod`. The
     /// folder is empty for a stack outside of stages.
     pub unselected: BTreeMap<RecordKey, String>,
     /// The exports of unselected stacks that the selected ones import, and that therefore have to exist already.
@@ -228,7 +228,10 @@ impl Selection {
 
 /// Collects the values of a stack's parameters from the run and from the manifest. Those from the record are
 /// not known yet.
-pub(crate) fn sources(run: IndexMap<String, String>, manifest: IndexMap<String, String>) -> ParameterSources {
+pub(crate) fn parameter_sources(
+    run: IndexMap<String, String>,
+    manifest: IndexMap<String, String>,
+) -> ParameterSources {
     let as_json_strings =
         |map: IndexMap<String, String>| map.into_iter().map(|(name, value)| (name, Value::String(value)));
     ParameterSources {
@@ -240,7 +243,11 @@ pub(crate) fn sources(run: IndexMap<String, String>, manifest: IndexMap<String, 
 
 /// Returns the pseudo parameters of a stack before its record has been read. The real `AWS::StackId` is not known yet.
 /// The placeholder is a well-formed ARN, because templates take the id apart with `Fn::Split`.
-pub(crate) fn pseudo(key: &RecordKey, account: &Account, notification_arns: &[String]) -> PseudoParameters {
+pub(crate) fn placeholder_pseudo_parameters(
+    key: &RecordKey,
+    account: &Account,
+    notification_arns: &[String],
+) -> PseudoParameters {
     let partition = key.region.partition();
     PseudoParameters {
         account: account.to_string(),
@@ -283,12 +290,12 @@ impl SelectedStack {
     /// Collects the values of the stack's parameters from the manifest and from `run`, the parameters in the
     /// input of the run. Those from the record are not known yet.
     pub fn sources(&self, run: &StackValues) -> ParameterSources {
-        sources(run.for_stack(self.names()), self.parameters.clone())
+        parameter_sources(run.for_stack(self.names()), self.parameters.clone())
     }
 
     /// Returns the pseudo parameters before the record has been read, with a placeholder as `AWS::StackId`.
-    pub fn pseudo(&self) -> PseudoParameters {
-        pseudo(&self.key(), &self.account, &self.notification_arns)
+    pub fn pseudo_parameters(&self) -> PseudoParameters {
+        placeholder_pseudo_parameters(&self.key(), &self.account, &self.notification_arns)
     }
 
     /// Whether the stack, or a stack nested in it, declares the resource with this address.

@@ -2,7 +2,7 @@
 //! from the record. A redeploy does that with the stored templates if its input has `forget`.
 //!
 //! To forget `Queue`, its entry is removed from `Resources`, and each `{"Ref": "Queue"}` becomes the literal value that the record has.
-//! The `Metadata` of the template then lists `Queue` under `cdkd:forgotten`, which tells the plan not to delete it.
+//! The `Metadata` of the template then lists `Queue` under `cdkd:forgotten_ids`, which tells the plan not to delete it.
 
 use serde_json::{Map, Value, json};
 
@@ -28,7 +28,7 @@ pub(crate) struct Forgotten<'f> {
 }
 
 /// Returns the logical ids that a template lists as forgotten.
-pub fn forgotten(template: &Template) -> impl Iterator<Item = LogicalId> {
+pub fn forgotten_ids(template: &Template) -> impl Iterator<Item = LogicalId> {
     let ids = template.metadata[FORGOTTEN].as_array().into_iter().flatten();
     ids.filter_map(|id| id.as_str()?.parse().ok())
 }
@@ -310,7 +310,7 @@ mod tests {
         });
         assert_eq!(template, expected);
         let parsed = Template::parse(template.to_string().as_bytes(), "Web").unwrap();
-        assert_eq!(forgotten(&parsed).map(|id| id.to_string()).collect::<Vec<_>>(), ["Q"]);
+        assert_eq!(forgotten_ids(&parsed).map(|id| id.to_string()).collect::<Vec<_>>(), ["Q"]);
     }
 
     #[test]

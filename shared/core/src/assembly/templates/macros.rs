@@ -2,7 +2,7 @@
 //! that include files from S3, and those of nested stacks that lie in S3.
 //!
 //! The caller, `read-assembly`, works in rounds. It asks [`SelectedStack::missing_templates`] what can be done now,
-//! does that, and hands the results back with [`SelectedStack::set_expanded`] and [`SelectedStack::set_downloaded`]. A
+//! does that, and hands the results back with [`SelectedStack::replace_template`] and [`SelectedStack::set_downloaded`]. A
 //! completed template may reveal further nested stacks, so it repeats that until nothing is missing.
 //!
 //! For example, a template has `Transform: AWS::Serverless-2016-10-31` and a nested stack in S3. The first round
@@ -23,7 +23,7 @@ use crate::address::{StackPath, flatten};
 use crate::assembly::limits::MAX_NESTED_STACKS;
 use crate::assembly::manifests::manifest::TemplateFacts;
 use crate::assembly::stacks::glob::glob_matches;
-use crate::assembly::stacks::selection::pseudo;
+use crate::assembly::stacks::selection::placeholder_pseudo_parameters;
 use crate::assembly::{NestedTemplate, SelectedStack};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{scalar, to_utf8};
@@ -41,13 +41,13 @@ use crate::template::{
 /// What can be done next to complete the templates of a stack. Each pair has the path of its stack.
 #[derive(Default)]
 pub struct MissingTemplates {
-    /// The templates whose macros have to run. Each result goes to `set_expanded`.
+    /// The templates whose macros have to run. Each result goes to `replace_template`.
     pub expansions: Vec<(StackPath, Expansion)>,
     /// The templates of nested stacks that have to be read from S3. Each goes to `set_downloaded`.
     pub downloads: Vec<(StackPath, TemplateUrl)>,
     /// The files in S3 that templates include, by their URIs. The next round gets them in `KnownValues::included_files`.
     pub files_to_include: BTreeMap<String, TemplateUrl>,
-    /// The templates into which all included files have been inserted. Each goes to `set_expanded` as it is. If it has
+    /// The templates into which all included files have been inserted. Each goes to `replace_template` as it is. If it has
     /// macros, they run in a later round.
     pub with_files_included: Vec<(StackPath, Vec<u8>)>,
     /// The exports and outputs of other stacks that a `TemplateURL` uses. The caller looks them up. The next round gets
@@ -143,7 +143,7 @@ impl SelectedStack {
         sources: &ParameterSources,
         lookups: &Lookups,
     ) -> Result<BoundParameters> {
-        let bound = macros::parameters(&self.template, self.name.as_str(), sources, lookups)?;
+        let bound = macros::bind_parameters(&self.template, self.name.as_str(), sources, lookups)?;
         for (name, value) in bound.stored() {
             let is_previous_or_default = matches!(
                 bound.sources.get(&name),
@@ -163,7 +163,11 @@ impl SelectedStack {
     /// inherited values are known, so they have expanded the template for `dev`.
     ///
     /// `bound` is the result of `bind_for_macros`, which has also copied the defaults into `self.parameters`.
-    pub fn check_inherited(&self, inherited: &Map<String, Value>, bound: &BoundParameters) -> Result<()> {
+    pub fn check_macros_used_inherited_values(
+        &self,
+        inherited: &Map<String, Value>,
+        bound: &BoundParameters,
+    ) -> Result<()> {
         for (name, inherited_value) in inherited {
             if bound.sources.get(name) == Some(&ParameterOrigin::Default)
                 && let Some(used_default) = self.parameters.get(name)
@@ -296,7 +300,11 @@ impl SelectedStack {
 
     /// Returns the pseudo parameters of the stack at a path.
     fn pseudo_at(&self, path: &StackPath) -> PseudoParameters {
-        let mut pseudo = pseudo(&path.record_key(&self.key()), &self.account, &self.notification_arns);
+        let mut pseudo = placeholder_pseudo_parameters(
+            &path.record_key(&self.key()),
+            &self.account,
+            &self.notification_arns,
+        );
         // The record of a nested stack is called `Parent~Child`, but its `AWS::StackName` is `Parent-Child`.
         pseudo.stack_name = flatten(&pseudo.stack_name);
         pseudo
@@ -321,7 +329,7 @@ impl SelectedStack {
 
     /// Replaces the template of the stack at a path, after its macros have run or its included files have been
     /// inserted. The root path stands for the stack itself. Fails as [`TemplateFacts::read`].
-    pub fn set_expanded(&mut self, path: &StackPath, template: Vec<u8>) -> Result<()> {
+    pub fn replace_template(&mut self, path: &StackPath, template: Vec<u8>) -> Result<()> {
         if let Some(nested) = self.nested.get_mut(path) {
             nested.template = template;
         } else {
@@ -342,7 +350,7 @@ fn bind_nested_stack(
 ) -> Result<BoundParameters> {
     let sources =
         ParameterSources { passed: parent.passed_parameters(logical_id)?, ..ParameterSources::default() };
-    macros::parameters(template, stack, &sources, lookups)
+    macros::bind_parameters(template, stack, &sources, lookups)
 }
 
 /// Returns the value of a parameter as a manifest has it, with commas between the items of a list.

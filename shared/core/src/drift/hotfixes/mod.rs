@@ -18,7 +18,7 @@ use crate::direct_calls::update_scope::sent_together;
 use crate::json::{edit_strings, strings};
 use crate::name::{Account, Region};
 use crate::preview::Preview;
-use crate::provider::single_resource_stack::without_attributes;
+use crate::provider::single_resource_stack::without_resource_attributes;
 use crate::provider::{self, ProviderKind};
 use crate::resource_types::{default_value, facts};
 use crate::run::plan::{Deployment, UpdateReads};
@@ -117,7 +117,7 @@ impl<'p> PlannedUpdate<'p> {
                 continue;
             }
 
-            resource.identifier = provider::located(&resource.identifier, account, region);
+            resource.identifier = provider::with_account_and_region(&resource.identifier, account, region);
             updates.push(Self { step, state, resource, before, desired, sent });
         }
         updates
@@ -231,10 +231,10 @@ impl<'p> PlannedUpdate<'p> {
         // secret with that password. So the live value is hidden if the property gets a secret.
         let gets_secret = has_secret(&self.desired[top_level_property(&drifted.property)]);
 
-        // `hide_in` takes a `Differences`, so the single difference is wrapped in one.
+        // `hide_in_differences` takes a `Differences`, so the single difference is wrapped in one.
         let mut differences = Differences { deployed: vec![drifted], ..Differences::default() };
         if let Some(secrets) = secrets {
-            secrets.hide_in(&mut differences);
+            secrets.hide_in_differences(&mut differences);
         }
         let mut hidden = differences.deployed.remove(0);
         if gets_secret && let Some(live) = &mut hidden.now {
@@ -276,7 +276,7 @@ fn insert_if_absent(properties: &mut Value, name: &str, value: &Value) {
 /// without parts keeps its properties. Returns `None` if the part is missing, as when a policy no longer lists the
 /// role.
 fn properties_of_part(step: &Step, resource: &Resource, properties: &Value) -> Option<Value> {
-    let properties = without_attributes(&step.type_name, properties.clone());
+    let properties = without_resource_attributes(&step.type_name, properties.clone());
     let Some(parts) = schema::expand(&step.type_name, &properties) else { return Some(properties) };
 
     parts.into_iter().find(|part| part.key == resource.part).map(|part| part.desired)

@@ -172,8 +172,8 @@ impl Engine<'_> {
             on_demand.record_in(&mut properties);
         }
 
-        // `properties` has placeholders in the place of secrets. `set_marked` stores their dynamic references.
-        state.set_marked(&properties, &target.placeholders);
+        // `properties` has placeholders in the place of secrets. `set_properties_from_placeholders` stores their dynamic references.
+        state.set_properties_from_placeholders(&properties, &target.placeholders);
         // The next deploy sets each property that counts as changed by hand.
         state.add_changed_by_hand(differing_properties.iter().map(String::as_str));
         let warning = format!(

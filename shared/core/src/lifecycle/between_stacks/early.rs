@@ -136,7 +136,7 @@ impl Deploy<'_> {
     /// Whether a call is open that was made before the turn of the stack.
     pub(crate) fn has_early_call(&self, address: &ResourceAddress) -> bool {
         let Some(turn_started_at) = self.plan.coordination.turn_started_at else { return false };
-        let open_calls = self.engine.open.borrow();
+        let open_calls = self.engine.open_calls.borrow();
         open_calls.iter().any(|call| call.intent.address == address && call.intent.at < turn_started_at)
     }
 

@@ -132,9 +132,9 @@ impl<'d> Offers<'d> {
         }
 
         // The offer also names the resources from which each value comes, because a consumer has to record them.
-        let listing = exports::listing(&outputs);
+        let listing = exports::output_entries(&outputs);
         let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }
-            .origins(&StackPath::ROOT, &listing);
+            .export_provenances(&StackPath::ROOT, &listing);
         let offer = Published { origins, ..exports::to_published(&outputs)? };
         match engine.host.offer(offer).await {
             Err(error) if !ends_invocation(&error) => {

@@ -44,12 +44,12 @@ pub(crate) struct GivingUp {
 
 impl GivingUp {
     /// Whether `Engine::give_up_calls_made_until` has run in this invocation. It does not count if only handlers are given up.
-    pub fn is_on(&self) -> bool {
+    pub fn is_giving_up_calls(&self) -> bool {
         self.calls_until.get().is_some()
     }
 
     /// Whether this call is to be given up.
-    pub fn concerns(&self, intent: &Intent, provider: ProviderKind) -> bool {
+    pub fn should_give_up(&self, intent: &Intent, provider: ProviderKind) -> bool {
         let was_made_until = |limit: Option<Timestamp>| limit.is_some_and(|limit| intent.at <= limit);
         if was_made_until(self.calls_until.get()) {
             return true;

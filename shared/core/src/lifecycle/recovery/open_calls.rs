@@ -28,7 +28,7 @@ use crate::stack_plan::identity::{Described, PhysicalResource, ResourceIdentity}
 use crate::stack_plan::live::compare::compare;
 use crate::stack_plan::ownership::{Ownership, Taint};
 use crate::stack_plan::rollback::retained::left_by_failed_deploys;
-use crate::stack_plan::rollback::steps::pending;
+use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::state::tree::NESTED;
 use crate::state::{Change, Record, ResourceState};
@@ -65,7 +65,8 @@ impl Engine<'_> {
     /// Finds out the outcome of the calls that earlier runs have left open, and corrects the record where it may be wrong.
     pub async fn recover(&self) -> Result<Worked> {
         self.giving_up.is_recovering.set(true);
-        let open_intents: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
+        let open_intents: Vec<Intent> =
+            self.open_calls.borrow().iter().map(|open| open.intent.clone()).collect();
         let planned_step = |intent: &Intent| PlannedStep {
             type_name: intent.type_name.clone(),
             operation: Work::Recover,
@@ -226,7 +227,7 @@ impl Engine<'_> {
     async fn fail_open_create(&self, intent: &Intent) -> Result<()> {
         let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
         self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
-        self.open.borrow_mut().retain(|open| open.intent.id != intent.id);
+        self.open_calls.borrow_mut().retain(|open| open.intent.id != intent.id);
         Ok(())
     }
 
@@ -334,10 +335,10 @@ impl Engine<'_> {
         // The resource becomes a pending delete (`Later`), as the remains of a create that is proven to be this stack's.
         Taint::Proven.record_in(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
-        self.change_record(vec![remove, Change::Later(pending(address, &state))]).await?;
+        self.change_record(vec![remove, Change::Later(pending_delete_of(address, &state))]).await?;
 
         // An invocation that gives up calls, as after a cancellation, must not wait for a new call.
-        if self.giving_up.is_on() {
+        if self.giving_up.is_giving_up_calls() {
             return Ok(End::Done);
         }
         // `delete_tainted_or_warn` returns `None` if AWS has refused the delete. It has warned then, and the resource stays pending.

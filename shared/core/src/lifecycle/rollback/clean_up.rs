@@ -24,7 +24,7 @@ use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::run::documents::done::Work;
 use crate::stack_plan::removal::companions::deleted_target;
-use crate::stack_plan::rollback::steps::pending;
+use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::stack_plan::{self, Operation, Step};
 use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState, Taint};
@@ -117,7 +117,7 @@ impl Rollback<'_> {
                     added.state.cdkd_metadata().undone_by.as_str() == Some(self.nonce());
                 if added.taint().is_some() || is_undone_replacement {
                     let state = with_dependencies_of(step, added.state);
-                    record_of_created.add_pending_delete(&pending(&step.id, &state));
+                    record_of_created.add_pending_delete(&pending_delete_of(&step.id, &state));
                 }
             }
         }

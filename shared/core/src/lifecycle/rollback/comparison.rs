@@ -118,7 +118,7 @@ impl Rollback<'_> {
 
 /// Whether one of the errors is about a resource.
 fn has_error_about(address: &ResourceAddress, errors: &[Error]) -> bool {
-    let mut single_errors = errors.iter().flat_map(Error::each);
+    let mut single_errors = errors.iter().flat_map(Error::single_errors);
     single_errors
         .any(|error| error.details().get("logicalId").is_some_and(|logical_id| logical_id == address))
 }

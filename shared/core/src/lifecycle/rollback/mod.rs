@@ -156,7 +156,7 @@ impl<'r> Rollback<'r> {
         let engine = self.engine;
         let is_awaited = |step: &Step| !is_slow_create(step);
         // Without a cancellation, no calls are given up, and the rollback simply waits for them.
-        if !engine.giving_up.is_on() {
+        if !engine.giving_up.is_giving_up_calls() {
             return self.recover_open_calls(is_resumed, is_awaited).await;
         }
 
@@ -173,8 +173,9 @@ impl<'r> Rollback<'r> {
                 return Ok(end);
             }
 
-            let open_calls =
-                Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
+            let open_calls = Some(
+                engine.open_calls.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>(),
+            );
             // After the first restore, another restore is of use only if the open calls have changed.
             if open_calls != previous_open_calls {
                 // Errors are dropped here. Once all calls have ended, `run` restores everything again, and reports what
@@ -249,7 +250,7 @@ impl<'r> Rollback<'r> {
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
     fn has_open_rollback_call(&self, step: &Step) -> bool {
-        let open_calls = self.engine.open.borrow();
+        let open_calls = self.engine.open_calls.borrow();
         open_calls.iter().any(|call| call.intent.address == step.address && undoes_step(&call.intent, step))
     }
 

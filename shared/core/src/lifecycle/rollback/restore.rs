@@ -34,7 +34,7 @@ use crate::run::steps::apply::OtherSteps;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::stack_plan::rollback::resources::Earlier;
-use crate::stack_plan::rollback::steps::{self, RollbackStep, pending};
+use crate::stack_plan::rollback::steps::{self, RollbackStep, pending_delete_of};
 use crate::stack_plan::{self, Operation};
 use crate::state::tree::NESTED;
 use crate::state::{self, Change, Record, ResourceState, Taint};
@@ -75,17 +75,17 @@ impl Rollback<'_> {
         // The clean-up deletes the new resources. This phase deals with a new resource only if it overrides an earlier
         // resource, as a second policy for the same bucket does.
         steps.retain(|step| match step {
-            _ if !is_selected(step.logical_id()) => false,
+            _ if !is_selected(step.address()) => false,
             RollbackStep::Delete { address, state } => self.overrides_earlier(address, state),
             _ => true,
         });
 
-        let needs = steps::needs(&steps, &record_before, &engine.record());
-        engine.log.set_planned_steps(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
+        let needs = steps::awaited_steps_by_address(&steps, &record_before, &engine.record());
+        engine.log.set_planned_steps(steps.iter().map(|step| (step.address().to_owned(), step)));
         let equal_weight = 1;
         let schedule = needs.into_iter().map(|(id, needs)| (id, needs, equal_weight));
         let restored = engine.run_steps(OtherSteps::GoOnRegardless, schedule, async |id| {
-            let Some(step) = steps.iter().find(|step| step.logical_id() == id) else {
+            let Some(step) = steps.iter().find(|step| step.address() == id) else {
                 return Ok(StepEnd::Unchanged);
             };
             self.carry_out(step, &record_before).await.inspect_err(|error| {
@@ -140,7 +140,7 @@ impl Rollback<'_> {
     /// Carries out one step. `record_before` has the states to which the resources go back.
     async fn carry_out(&self, step: &RollbackStep, record_before: &Record) -> Result<StepEnd> {
         let engine = self.engine;
-        let id = step.logical_id();
+        let id = step.address();
         // The step fails if an earlier invocation has begun its call, and that call has failed. A `RestoreRecordOnly`
         // ignores such a failure. Its resource is as it was before this run, so the failed call can only have tried to
         // undo the failed update of an earlier run.
@@ -227,7 +227,9 @@ impl Rollback<'_> {
         mut changes: Vec<Change>,
     ) -> Result<StepEnd> {
         return_if_unfinished!(self.restore(address, earlier).await?.end());
-        changes.extend(self.engine.resource(address).map(|state| Change::Later(pending(address, &state))));
+        changes.extend(
+            self.engine.resource(address).map(|state| Change::Later(pending_delete_of(address, &state))),
+        );
         Ok(self.engine.change_record(changes).await?.did(Work::Restore))
     }
 
@@ -322,7 +324,7 @@ impl Rollback<'_> {
         // The next deploy reuses the replacement, or reports it and removes it from the record.
         let mut state = state_of_retained(address, replacement);
         state.set_deletion_policy(Some(DeletionPolicy::Retain));
-        changes.push(Change::Later(pending(address, &state)));
+        changes.push(Change::Later(pending_delete_of(address, &state)));
         if is_old_gone {
             for physical in self.engine.physical_resources(address, &state) {
                 self.engine.warn_that_it_stays(&new_resource, &physical, "its removal policy retains it");
@@ -363,7 +365,7 @@ impl Rollback<'_> {
         let policy = if needs_final_snapshot { DeletionPolicy::Snapshot } else { DeletionPolicy::Delete };
         state.set_deletion_policy(Some(policy));
         state.change_cdkd_metadata(|metadata| metadata.undone_by.set(Some(self.nonce().to_owned())));
-        changes.push(Change::Later(pending(&logical_id, &state)));
+        changes.push(Change::Later(pending_delete_of(&logical_id, &state)));
         self.engine.change_record(changes).await?;
 
         if is_shared {

@@ -18,7 +18,7 @@
 
 use serde_json::Value;
 
-use crate::direct_calls::lambda_version::{equal_version, number_of};
+use crate::direct_calls::lambda_version::{number_of, version_in_unchanged_error};
 use crate::error::{Code, Error, Result};
 use crate::lifecycle::apply::Deploy;
 use crate::lifecycle::create::schedule_delete_of_old;
@@ -34,7 +34,7 @@ use crate::resource_types::holds_data;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
-use crate::stack_plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
+use crate::stack_plan::ownership::{Ownership, can_be_marked, has_generated_id, ownership_by_tags};
 use crate::stack_plan::rollback::resources::{Earlier, no_longer_fits};
 use crate::stack_plan::rollback::retained::{attachments, is_on_record};
 use crate::stack_plan::{RequiredChange, Step, identity};
@@ -142,7 +142,7 @@ impl Deploy<'_> {
         target: &Target<'_>,
         refusal: &Error,
     ) -> Result<Option<ReusableResource>> {
-        let Some(number) = equal_version(refusal.message()) else { return Ok(None) };
+        let Some(number) = version_in_unchanged_error(refusal.message()) else { return Ok(None) };
         // Only a version with the policy `Retain` is reused. With another policy, the rollback of this run would delete
         // a version that the run has not created.
         if target.deletion_policy != Some(DeletionPolicy::Retain) {
@@ -351,7 +351,7 @@ impl Engine<'_> {
 
         // A retained resource is not the remains of a failed create.
         let no_taint = None;
-        Ok(match by_marks(&target.schema, state, no_taint, live, &self.key().stack) {
+        Ok(match ownership_by_tags(&target.schema, state, no_taint, live, &self.key().stack) {
             Some(Ownership::Foreign(why)) => Some(why),
             None if needs_mark => {
                 Some("the resource with that name lacks the tag that cdkd set when it created it".to_owned())

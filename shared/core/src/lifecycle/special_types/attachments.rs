@@ -11,7 +11,7 @@
 //! | `write_shared_attachment` | a resource that is one attachment, such as a bucket policy |
 //! | `write_parts` | a resource of several attachments (*parts*), such as an `AWS::IAM::Policy` for two roles |
 //! | `merge_shared_items` | a resource with attachments in a list, such as the `Policies` of a role |
-//! | `leave_to_other_users` | the delete of a shared resource |
+//! | `leave_to_other_sharers` | the delete of a shared resource |
 //!
 //! A request carries the changes of the record: `then` for a success, and `otherwise` for a failure. A failed write may
 //! still have taken effect. So it marks its part as *stale* (AWS may not have the recorded properties), and its
@@ -351,7 +351,7 @@ impl Engine<'_> {
 
     /// Gives up a shared physical resource without deleting it. An attachment gets the properties of the remaining
     /// state with the highest rank.
-    pub(crate) async fn leave_to_other_users(
+    pub(crate) async fn leave_to_other_sharers(
         &self,
         recorded: &RecordedResource,
         physical: &PhysicalResource,

@@ -18,13 +18,13 @@ use crate::state::ResourceState;
 impl Engine<'_> {
     /// Sets `to_delete` to the resources that these steps delete in AWS, without those that they retain. `delete_all`
     /// calls this before its first step, because the checks in this file read that list.
-    pub(crate) fn expect_deletes(&self, deletes: &[Step]) {
-        self.expect_to_leave_record(deletes.iter().filter(|step| step.operation == Operation::Delete));
+    pub(crate) fn set_upcoming_deletes(&self, deletes: &[Step]) {
+        self.set_upcoming_removals(deletes.iter().filter(|step| step.operation == Operation::Delete));
     }
 
     /// Sets `to_delete` to the resources of all these steps, also those that are retained. This is for a caller that
-    /// asks what leaves the stack, whereas `expect_deletes` is for one that asks what disappears from AWS.
-    pub(super) fn expect_to_leave_record<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
+    /// asks what leaves the stack, whereas `set_upcoming_deletes` is for one that asks what disappears from AWS.
+    pub(super) fn set_upcoming_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
         self.to_delete.replace(steps.filter_map(RecordedResource::from_delete_step).collect());
     }
 

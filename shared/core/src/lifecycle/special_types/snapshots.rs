@@ -26,7 +26,7 @@ use crate::run::documents::done::Work;
 use crate::run::stack::references::retired_exports;
 use crate::run::steps::apply::ends_invocation;
 use crate::stack_plan::changes::pins::Pins;
-use crate::stack_plan::changes::snapshots::{Capture, has_leftovers, has_sources};
+use crate::stack_plan::changes::snapshots::{Capture, has_leftovers, is_tracked_snapshot};
 use crate::stack_plan::{self, Operation, Plan, Step};
 use crate::state::Change;
 use crate::state::ResourceState;
@@ -92,7 +92,7 @@ impl Deploy<'_> {
 
     /// Whether a snapshot has to stay although it is outdated, because something depends on exactly this snapshot.
     fn is_pinned(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
+        let pins = Pins { tree: self.tree, dependencies: &self.needs, record: &self.engine.record() };
         // No planned steps are passed, because the record is up to date during a deploy.
         pins.pin_for(address, state, &[]).is_some()
     }
@@ -105,7 +105,7 @@ impl Deploy<'_> {
         target: &Target<'_>,
         state: &ResourceState,
     ) -> Result<Option<StepEnd>> {
-        if !has_sources(&step.type_name) {
+        if !is_tracked_snapshot(&step.type_name) {
             return Ok(None);
         }
 
@@ -249,6 +249,6 @@ impl Engine<'_> {
 /// looks for its consumers.
 fn is_renewable_snapshot(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
     let Some((stack, resource)) = tree.resource(address) else { return false };
-    has_sources(&resource.type_name)
+    is_tracked_snapshot(&resource.type_name)
         && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
 }

@@ -122,7 +122,7 @@ impl Engine<'_> {
     /// stage has to serve the routes of the current template. A release or a destroy leaves such stages alone.
     pub(super) async fn take_stages_from_retained(&self, deletes: &[Step]) -> Result<End> {
         // This lists all resources that leave the stack, also the retained ones. `next_deployment` skips them.
-        self.expect_to_leave_record(deletes.iter());
+        self.set_upcoming_removals(deletes.iter());
         for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
             let Some(state) = &step.before else { continue };
             if served_stage(state).is_some() && !stack_plan::is_deleted_by_policy(state) {

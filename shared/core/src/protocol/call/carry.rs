@@ -21,7 +21,8 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::outcome::{
-    change_of_unanswered_create, changes_of_failed_update, changes_of_success, put_states, tainted_resource,
+    change_of_unanswered_create, changes_of_failed_update, changes_of_success, states_of_puts,
+    tainted_resource,
 };
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, tolerated_refusal_warning,
@@ -198,7 +199,7 @@ impl Carry {
     }
 
     /// Sets when the call ends. See [`super::Request::wait`].
-    pub fn until(self, wait: Wait) -> Self {
+    pub fn with_wait(self, wait: Wait) -> Self {
         Self { wait, ..self }
     }
 
@@ -269,15 +270,15 @@ impl Machine for Carry {
             (CarryState::PausingToRead { identifier, tries }, Reply::Done) => {
                 self.read_model(identifier, tries)
             }
-            (CarryState::FindingDelete { .. }, Reply::Found(Ok(Some(progress))))
+            (CarryState::FindingDelete { .. }, Reply::FoundDelete(Ok(Some(progress))))
                 if progress.status == Status::InProgress =>
             {
                 self.on_accepted(progress)
             }
             // No delete is in progress. If the search has found a finished delete, that proves nothing: it may have
             // deleted an earlier resource with the same name. So the resource itself is read.
-            (CarryState::FindingDelete { .. }, Reply::Found(Ok(_))) => self.check_existence(0),
-            (CarryState::FindingDelete { tries }, Reply::Found(Err(refused))) => {
+            (CarryState::FindingDelete { .. }, Reply::FoundDelete(Ok(_))) => self.check_existence(0),
+            (CarryState::FindingDelete { tries }, Reply::FoundDelete(Err(refused))) => {
                 self.on_find_refused(now, *refused, tries)
             }
             (CarryState::PausingToFind { tries }, Reply::Done) => self.find_delete(tries),
@@ -553,7 +554,7 @@ impl Carry {
         }
 
         let mut changes = changes_of_success(&self.intent, identifier, Some(&attributes(&schema, model)));
-        for state in put_states(&mut changes) {
+        for state in states_of_puts(&mut changes) {
             if self.wait == Wait::Usable {
                 // The deploy need not wait until AWS has finished. With the request token, a scheduled job can find out
                 // how the create ends.

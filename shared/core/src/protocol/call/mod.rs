@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
-use self::outcome::put_states;
+use self::outcome::states_of_puts;
 use self::verdict::{FailedCall, RetryReason, retry_reason};
 pub use self::verdict::{attributes, is_refused_as_too_many};
 pub(crate) use self::verdict::{attributes_of_identifier, failed_call, is_denied_to};
@@ -250,7 +250,7 @@ impl Call {
         if creates_whole_resource && let Some(schema) = schema::lookup(&request.type_name) {
             let mark = mark(&token);
             // The recorded state keeps the mark, because an update of the tags has to send it again.
-            for state in put_states(&mut then) {
+            for state in states_of_puts(&mut then) {
                 state.set_token(mark);
             }
 
@@ -264,7 +264,7 @@ impl Call {
 
         if request.provider.responds_by_callback() {
             // The state of a custom resource records which call its attributes come from.
-            for state in put_states(&mut then) {
+            for state in states_of_puts(&mut then) {
                 state.change_cdkd_metadata(|metadata| metadata.answered.set(Some(token.clone())));
             }
         }
@@ -398,7 +398,7 @@ impl Machine for Call {
             },
             CallState::StoringIntent(intent) => match only(replies) {
                 Reply::Done => {
-                    let carry = Carry::send(self.budget.clone(), *intent).until(self.request.wait);
+                    let carry = Carry::send(self.budget.clone(), *intent).with_wait(self.request.wait);
                     self.after_carry_step(now, carry.step(now, Vec::new()))
                 }
                 reply => Next::unexpected(reply),

@@ -31,7 +31,7 @@ pub fn changes_of_success(
     let mut changes = intent.then.clone();
 
     let mut new_state = None;
-    for state in put_states(&mut changes) {
+    for state in states_of_puts(&mut changes) {
         add_response(state, intent, identifier, attributes);
         new_state = Some(state.clone());
     }
@@ -96,7 +96,7 @@ fn add_stack_outputs(state: &mut ResourceState, stack: &PhysicalId, mut outputs:
 }
 
 /// Returns the resource states that these changes write to the record.
-pub(super) fn put_states(changes: &mut [Change]) -> impl Iterator<Item = &mut ResourceState> {
+pub(super) fn states_of_puts(changes: &mut [Change]) -> impl Iterator<Item = &mut ResourceState> {
     changes
         .iter_mut()
         .filter_map(|change| if let Change::Put { state, .. } = change { Some(state) } else { None })

@@ -535,7 +535,7 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
     };
     let gone = || Reply::ProviderResult(refused("RequestTokenNotFoundException", false));
     let running = || match progress(Status::InProgress, Some("url")) {
-        Reply::ProviderResult(Ok(progress)) => Reply::Found(Ok(Some(progress))),
+        Reply::ProviderResult(Ok(progress)) => Reply::FoundDelete(Ok(Some(progress))),
         other => other,
     };
     let there = || Reply::Model(Ok(Some(json!({}))));
@@ -558,10 +558,10 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
             "gone",
             Operation::Delete,
             None,
-            vec![Reply::Found(Ok(None)), Reply::Model(Ok(None))],
+            vec![Reply::FoundDelete(Ok(None)), Reply::Model(Ok(None))],
             "done url+remove",
         ),
-        ("there", Operation::Delete, None, vec![Reply::Found(Ok(None)), there()], "failed NotSent"),
+        ("there", Operation::Delete, None, vec![Reply::FoundDelete(Ok(None)), there()], "failed NotSent"),
     ];
     for (name, operation, token, script, last) in table {
         let (said, end) = settled(operation, token, NOW, script);

@@ -8,7 +8,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::address::ResourceAddress;
-use crate::direct_calls::lambda_version::equal_version;
+use crate::direct_calls::lambda_version::version_in_unchanged_error;
 use crate::direct_calls::{NOT_STABILIZED, Operation};
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
@@ -324,7 +324,7 @@ fn hint_for_failure(
             "an earlier delete of this resource failed, so it cannot be updated; replace it by deploying \
              with `--recreate {address}`"
         ),
-        "AlreadyExists" if equal_version(message).is_some() => {
+        "AlreadyExists" if version_in_unchanged_error(message).is_some() => {
             "Lambda publishes a version only after a change. Change anything in the function, such as its \
              description. If only the logical id of the version changed, deploy with `--moves auto`"
         }

@@ -160,7 +160,7 @@ impl ReaderSearch {
     /// Fails if a CloudFormation stack reads an output of one of the nested stacks.
     fn check_nested(&self, key: &RecordKey, stack: &StackDescription) -> Result<()> {
         // The first id is that of the root stack.
-        let ids = stack.ids();
+        let ids = stack.stack_arns();
         let nested: Vec<&str> = ids.iter().skip(1).map(|id| reads::stack_name(id)).collect();
         let reads_of_nested =
             self.reads.iter().filter(|read| read.reads_from_any(&nested, key.region.as_str()));

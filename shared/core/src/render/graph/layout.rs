@@ -17,7 +17,7 @@ pub(super) struct Spot {
 }
 
 /// The height of a box.
-pub(super) const HEIGHT: f64 = 44.0;
+pub(super) const BOX_HEIGHT: f64 = 44.0;
 /// The vertical gap between two boxes.
 const ROW_GAP: f64 = 18.0;
 const COLUMN_GAP: f64 = 190.0;
@@ -42,7 +42,7 @@ impl Slot {
     /// Returns the height with the gap below it.
     const fn height(self) -> f64 {
         match self {
-            Self::Box(_) => HEIGHT + ROW_GAP,
+            Self::Box(_) => BOX_HEIGHT + ROW_GAP,
             Self::Lane { .. } => ROW_GAP,
         }
     }
@@ -270,11 +270,14 @@ mod tests {
         }
         let all: Vec<&Spot> = spots.values().collect();
         for (index, one) in all.iter().enumerate() {
-            assert!(one.x + one.width <= width && one.y + HEIGHT <= height, "{one:?} in {width} × {height}");
+            assert!(
+                one.x + one.width <= width && one.y + BOX_HEIGHT <= height,
+                "{one:?} in {width} × {height}"
+            );
             for other in &all[index + 1..] {
                 let apart = one.x >= other.x + other.width
                     || other.x >= one.x + one.width
-                    || (one.y - other.y).abs() >= HEIGHT;
+                    || (one.y - other.y).abs() >= BOX_HEIGHT;
                 assert!(apart, "{one:?} {other:?}");
             }
         }

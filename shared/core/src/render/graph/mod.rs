@@ -272,7 +272,7 @@ impl Picture {
     /// value by now. `from_records` marks only imports in that way, because it gets the values of exports, but not of
     /// other outputs. A read from a stack that `outputs` lacks is left as it is.
     pub fn mark_stale_output_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
-        for reader in readers::all(records).filter(|reader| outputs.contains_key(&reader.source)) {
+        for reader in readers::all_readers(records).filter(|reader| outputs.contains_key(&reader.source)) {
             let Ok(position) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else {
                 continue;
             };

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use super::layout::{HEIGHT, Layout, Slot};
+use super::layout::{BOX_HEIGHT, Layout, Slot};
 use super::routes::{Point, routes};
 use crate::assembly::manifests::automatic_output;
 use crate::name::ExportName;
@@ -160,7 +160,7 @@ fn add_boxes(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) {
         let search_text = escaped(&format!("{} {} {exports}", vertex.name, vertex.region).to_lowercase());
         let _ = writeln!(
             out,
-            "<g class=\"box {class}\" tabindex=\"0\" data-at=\"{index}\" data-text=\"{search_text}\" transform=\"translate({:.1} {:.1})\"><title>{}</title><rect width=\"{:.1}\" height=\"{HEIGHT}\" rx=\"7\"/><text x=\"12\" y=\"18\">{}</text><text class=\"small\" x=\"12\" y=\"34\">{}</text></g>",
+            "<g class=\"box {class}\" tabindex=\"0\" data-at=\"{index}\" data-text=\"{search_text}\" transform=\"translate({:.1} {:.1})\"><title>{}</title><rect width=\"{:.1}\" height=\"{BOX_HEIGHT}\" rx=\"7\"/><text x=\"12\" y=\"18\">{}</text><text class=\"small\" x=\"12\" y=\"34\">{}</text></g>",
             spot.x,
             spot.y,
             escaped(&exports),

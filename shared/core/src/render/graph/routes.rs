@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::layout::{HEIGHT, Layout, Slot, Spot};
+use super::layout::{BOX_HEIGHT, Layout, Slot, Spot};
 
 /// How far the line of a stack that reads from itself stands out from its box.
 const LOOP: f64 = 18.0;
@@ -53,7 +53,7 @@ fn route(layout: &Layout, chain: &[Slot], right_y: f64, left_y: f64) -> Vec<Poin
 
     // A stack that reads from itself gets a small loop.
     if right == left {
-        let y = spot(layout, *right).y + HEIGHT;
+        let y = spot(layout, *right).y + BOX_HEIGHT;
         return vec![start, Point { x: start.x - LOOP, y: start.y.midpoint(y) }, Point { y, ..start }];
     }
 
@@ -86,7 +86,7 @@ fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
 
         // A bundle is one line, or all lines that go on through the same lane. The bundles are spaced evenly.
         let bundles: Vec<_> = lines.chunk_by(|(_, one), (_, other)| is_same_lane(*one, *other)).collect();
-        let distance = HEIGHT / f64::from(u32::try_from(bundles.len() + 1).unwrap_or(u32::MAX));
+        let distance = BOX_HEIGHT / f64::from(u32::try_from(bundles.len() + 1).unwrap_or(u32::MAX));
         let mut y = spot(layout, slot_of_box).y;
         for bundle in bundles {
             y += distance;
@@ -129,7 +129,7 @@ mod tests {
                     let is_apart = pair.iter().all(|point| point.x <= spot.x)
                         || pair.iter().all(|point| point.x >= spot.x + spot.width)
                         || pair.iter().all(|point| point.y < spot.y)
-                        || pair.iter().all(|point| point.y > spot.y + HEIGHT);
+                        || pair.iter().all(|point| point.y > spot.y + BOX_HEIGHT);
                     prop_assert!(is_apart, "{:?} crosses {:?}", pair, spot);
                 }
             }

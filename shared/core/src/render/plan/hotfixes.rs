@@ -8,7 +8,7 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::stack_plan::view::hotfixes::Overwrite;
 use crate::stack_plan::view::stack_view::{ResourceView, StackView};
-use crate::stack_plan::view::values::written;
+use crate::stack_plan::view::values::json_for_people;
 use crate::text::clipped;
 
 const DELETED: &str = "it was deleted outside of cdkd";
@@ -74,7 +74,7 @@ fn warning_without_path(overwrite: &Overwrite) -> String {
         return "was removed in AWS by a change outside of cdkd; this deploy sets it again".to_owned();
     };
     let verb = if overwrite.removes { "removes" } else { "overwrites" };
-    format!("is {} in AWS; this deploy {verb} that", clipped(&written(live), LONGEST_VALUE))
+    format!("is {} in AWS; this deploy {verb} that", clipped(&json_for_people(live), LONGEST_VALUE))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::words::{automatic_export_in_words, automatic_output_in_words, repeats
 use crate::preview::has_unknown;
 use crate::stack_plan::Operation;
 use crate::stack_plan::view::stack_view::{ExportChange, ExportView, OutputView, StackView};
-use crate::stack_plan::view::values::written;
+use crate::stack_plan::view::values::json_for_people;
 
 /// Whether a plan only adds to a stack that has nothing yet.
 pub(super) fn is_new(plan: &StackView) -> bool {
@@ -53,7 +53,7 @@ fn describe(output: &OutputView, purpose: Option<String>) -> String {
 
 fn with_value(name: &str, value: Option<&Value>) -> String {
     match value {
-        Some(value) => format!("{name} = {}", written(value)),
+        Some(value) => format!("{name} = {}", json_for_people(value)),
         None => name.to_owned(),
     }
 }

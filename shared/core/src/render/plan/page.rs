@@ -22,7 +22,7 @@ use crate::stack_plan::Operation;
 use crate::stack_plan::view::assets::is_new_code;
 use crate::stack_plan::view::differences::Difference;
 use crate::stack_plan::view::stack_view::{OutputView, ResourceView, StackView};
-use crate::stack_plan::view::values::{shortened, written};
+use crate::stack_plan::view::values::{json_for_people, shortened};
 
 /// The number of properties of a new resource that are shown at once. The reader has to unfold the others.
 const UNFOLDED_PROPERTIES: usize = 3;
@@ -234,7 +234,7 @@ fn properties(differences: &[&Difference], max_unfolded: usize, verbose: bool) -
 /// Writes a value before and after the deploy.
 fn before_and_after(before: Option<&Value>, after: Option<&Value>) -> String {
     let as_code = |text: &str| format!("<code>{}</code>", escaped(text));
-    match (before.map(written), after.map(written)) {
+    match (before.map(json_for_people), after.map(json_for_people)) {
         (Some(before), Some(after)) if before.len().max(after.len()) > LONG_VALUE => {
             shortened(&before, &after).map(|text| as_code(&text)).join(" → ")
         }

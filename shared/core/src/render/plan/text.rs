@@ -30,7 +30,7 @@ use crate::stack_plan::view::assets::{is_new_code, new_assets};
 use crate::stack_plan::view::differences::Difference;
 use crate::stack_plan::view::outsiders::{dependents_in_words, readers_in_words};
 use crate::stack_plan::view::stack_view::{ExportChange, ExportView, OutputView, ResourceView, StackView};
-use crate::stack_plan::view::values::{shortened, written};
+use crate::stack_plan::view::values::{json_for_people, shortened};
 use crate::text::listed;
 use crate::text::{WIDTH, several};
 
@@ -270,7 +270,7 @@ fn add_brief_output(out: &mut Lines, output: &OutputView) {
     }
     match (&output.before, &output.after) {
         (None, Some(after)) if has_unknown(after) => {
-            out.add_clipped(4, &format!("+ {}: {}", output.name, written(after)));
+            out.add_clipped(4, &format!("+ {}: {}", output.name, json_for_people(after)));
         }
         _ => add_value_line(out, 4, ValueLine::from_output(output)),
     }
@@ -482,7 +482,7 @@ fn add_value_line(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
 
 /// Returns the texts of the values that exist. If one of two is too long for a line at `indent`, both lose what they have in common.
 fn values_as_text(before: Option<&Value>, after: Option<&Value>, indent: usize) -> Vec<String> {
-    match (before.map(written), after.map(written)) {
+    match (before.map(json_for_people), after.map(json_for_people)) {
         // Secrets are masked, so a change from one secret to another reads the same before and after.
         (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
         (Some(before), Some(after)) if indent + columns(&before).max(columns(&after)) > WIDTH => {

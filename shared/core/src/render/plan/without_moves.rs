@@ -24,8 +24,8 @@ pub fn without_moves(moving: &[StackView], recreating: &[StackView], width: Opti
         let plan_with_moves = moving.iter().find(|other| is_same_stack(&plan, other)).unwrap_or(&empty_plan);
 
         for resource in &plan.resources {
-            // `removes` is true for a delete, a retain and a replacement, also if the replacement is only possible.
-            let is_at_risk = resource.removes() || resource.loses_data || resource.has_hotfixes();
+            // `may_remove` is true for a delete, a retain and a replacement, also if the replacement is only possible.
+            let is_at_risk = resource.may_remove() || resource.loses_data || resource.has_hotfixes();
             if is_at_risk && !is_shown_in(plan_with_moves, resource) {
                 add_resource(&mut out, resource, &plan, 2, verbose);
             }

@@ -432,7 +432,7 @@ fn has_only_known_secrets(step: &Step) -> bool {
         stays_in_cloudformation(step)
     } else {
         // cdkd's table of schemas names the secret attributes of each type that it lists.
-        schema::is_listed(&step.type_name)
+        schema::is_in_table(&step.type_name)
     }
 }
 

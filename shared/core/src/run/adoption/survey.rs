@@ -225,7 +225,7 @@ impl ProbedResource<'_> {
 /// The error has the code of the first obstacle.
 pub fn fail_on_obstacles(obstacles: Vec<Error>) -> Result<()> {
     let Err(error) = Error::all(obstacles) else { return Ok(()) };
-    let single_errors = error.each();
+    let single_errors = error.single_errors();
     if single_errors.len() < 2 {
         return Err(error);
     }
@@ -301,7 +301,7 @@ mod tests {
         let mut template = json!({});
         let mut updates = 0;
         while let Some(batch) = probing.next_probes(&wanted, &template).unwrap() {
-            let next = probes::with(&template, &batch, "name");
+            let next = probes::with_probes(&template, &batch, "name");
             if content(&next).is_some() {
                 template = next;
             }
@@ -317,7 +317,7 @@ mod tests {
             stacks: BTreeSet::new(),
             visible,
         };
-        let mut store = AttributeStore::new(&attribute_store::name(""), "");
+        let mut store = AttributeStore::new(&attribute_store::new_store_name(""), "");
         (resource.conceal(content(&template).unwrap().as_str().unwrap(), &mut store).into(), updates)
     }
 

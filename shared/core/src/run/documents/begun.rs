@@ -91,7 +91,7 @@ impl Begun {
             is_staged: records.record.is_staged(),
             at: Timestamp::EPOCH,
             earlier_expiry: None,
-            retained: retained(&records.record),
+            retained: addresses_with_retain_policy(&records.record),
             revision: records.revision(),
             reads,
         }
@@ -128,7 +128,7 @@ fn concerns_custom_resource(step: &Step) -> bool {
 }
 
 /// Returns the ids of the resources with the deletion policy `Retain`.
-pub(crate) fn retained(record: &Record) -> BTreeSet<ResourceAddress> {
+pub(crate) fn addresses_with_retain_policy(record: &Record) -> BTreeSet<ResourceAddress> {
     let states =
         record.resource_states().filter(|(_, state)| state.deletion_policy() == Some(DeletionPolicy::Retain));
     states.map(|(address, _)| address.to_owned()).collect()

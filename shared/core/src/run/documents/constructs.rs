@@ -57,7 +57,7 @@ impl Constructs {
     /// If an error is about a resource, adds the construct path and the place in the app's source that creates it.
     pub fn locate(&self, error: Error) -> Error {
         // An error that combines several errors is located part by part, and then combined again.
-        let parts = error.each();
+        let parts = error.single_errors();
         if parts.len() > 1 {
             let located_parts = parts.iter().map(|part| self.locate(part.clone())).collect();
             return match Error::all(located_parts) {

@@ -181,7 +181,7 @@ impl DeploySummary {
 
     /// Maps each stack to its `depended_on`: the stacks on which it depended before the run only by `addDependency`.
     /// `order` has the dependencies of the run itself.
-    pub fn earlier_order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
+    pub fn earlier_order_only_dependencies(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         self.stacks.iter().map(|stack| (stack.key(), stack.depended_on.clone())).collect()
     }
 
@@ -189,7 +189,7 @@ impl DeploySummary {
     ///
     /// The run makes a stack that leaves the app wait for all others, so the `needs` of such a stack are not its
     /// dependencies. It gets its `depended_on` instead.
-    pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
+    pub fn all_dependencies(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let keys: BTreeMap<String, RecordKey> =
             self.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.key())).collect();
 

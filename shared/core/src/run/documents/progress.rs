@@ -113,7 +113,7 @@ impl Progress {
         let left = running.len() + waiting.len();
         Self {
             execution: execution.to_owned(),
-            done: schedule.done(),
+            done: schedule.done_count(),
             left,
             running,
             waiting,

@@ -184,7 +184,7 @@ fn early_start(
 
     // The result of a macro is certain only once all values are known.
     let tree = stack.tree()?;
-    let expansions = Expansion::kept_in(&tree);
+    let expansions = Expansion::requests_stored_in(&tree);
     if let Some(root_expansion) = expansions.get(StackPath::root())
         && root_expansion.user_macros().next().is_some()
     {

@@ -42,7 +42,7 @@ impl EarlyValues {
 
     /// Returns the fingerprints of the resources from which the offered exports come. The producer marks these
     /// resources as exposed in its record before it offers the values.
-    pub fn resources(&self) -> BTreeSet<String> {
+    pub fn source_fingerprints(&self) -> BTreeSet<String> {
         let origins = self.values.origins.values().flatten();
         origins.flat_map(|origin| origin.resources.keys().cloned()).collect()
     }

@@ -147,14 +147,14 @@ impl SavedPlan {
     }
 
     /// Returns the id and the bytes of the document.
-    pub(crate) fn write(&self) -> (String, Vec<u8>) {
+    pub(crate) fn id_and_body(&self) -> (String, Vec<u8>) {
         let body = format::write(self);
         (id_of(&body), body)
     }
 
     /// Returns the plan id, and the objects to store in the runs bucket, each as its key and its text.
     pub fn objects(&self) -> (String, Vec<(String, String)>) {
-        let (id, body) = self.write();
+        let (id, body) = self.id_and_body();
 
         let mut objects = Vec::new();
         if self.may_have_secrets() {

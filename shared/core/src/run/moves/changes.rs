@@ -29,7 +29,7 @@ use crate::references::extract::digest;
 use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
 use crate::run::documents::begun::Begun;
-use crate::stack_plan::rollback::steps::pending;
+use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::state::{
     Change, OutputRead, PendingDelete, ReadValues, Record, ResourceLocation, ResourceState, tree,
 };
@@ -89,7 +89,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
 fn new_nested_stacks(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let target_nested_stacks: IndexMap<_, _> =
         moves.iter().filter(|moved| moved.enters(key)).flat_map(|moved| &moved.nested).collect();
-    let missing = tree::missing(record, target_nested_stacks);
+    let missing = tree::states_of_missing_stacks(record, target_nested_stacks);
     missing.into_iter().map(|(address, state)| Change::Put { address, state }).collect()
 }
 
@@ -133,7 +133,7 @@ fn address_after_renames(address: ResourceAddress, record: &Record, outgoing: &[
 /// Returns the change that puts a resource at its new id, or marks it as departed to another stack.
 fn change_for_move(address: &ResourceAddress, state: ResourceState, moved: &Move) -> Change {
     if moved.crosses_stacks() {
-        Change::Later(pending(address, &state.into_departure(&moved.to)))
+        Change::Later(pending_delete_of(address, &state.into_departure(&moved.to)))
     } else {
         Change::Put { address: moved.to.address().clone(), state: state.into_arrival(&moved.from, &moved.to) }
     }
@@ -156,7 +156,7 @@ fn displacements(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change
     for (address, state) in
         record.resource_states().filter(|(address, state)| is_displaced(key, moves, address, state))
     {
-        changes.push(Change::Later(pending(address, state)));
+        changes.push(Change::Later(pending_delete_of(address, state)));
         changes.push(Change::Remove { address: address.to_owned() });
     }
     changes

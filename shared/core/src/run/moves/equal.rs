@@ -157,7 +157,7 @@ impl Mover {
 
     /// Whether [`Self::move_after_plans`] may find anything.
     pub fn needs_plans(&self) -> bool {
-        !self.postponed.is_empty() || self.has_candidates_among(snapshots::has_sources)
+        !self.postponed.is_empty() || self.has_candidates_among(snapshots::is_tracked_snapshot)
     }
 
     /// Whether the run removes a resource and creates another of the same type, and would move such a resource without
@@ -241,7 +241,7 @@ impl Mover {
 
         let mut outputs = OutputsByStack::new();
         for (path, _) in tree.stacks() {
-            let listing = exports::listing(&tree.outputs(path, sources)?);
+            let listing = exports::output_entries(&tree.outputs(path, sources)?);
             outputs.push((path.record_key(&moving_stack.key), listing));
         }
         Ok((newcomers, outputs))
@@ -294,7 +294,7 @@ impl Mover {
         // The record does not say what an adopted Lambda version has captured, for example. Its new logical id may then
         // stand for new code, so the version does not move. But if other resources have moved in this run, a renamed
         // construct may explain the new id, and the checks below decide.
-        if !snapshots::knows_sources(state) && self.moves.is_empty() {
+        if !snapshots::has_original_digests(state) && self.moves.is_empty() {
             return false;
         }
 
@@ -535,7 +535,7 @@ fn has_same_name(type_name: &ResourceType, schema: &TypeSchema, before: &Value, 
     // A create-only `Name` needs no comparison, because another name would need a replacement.
     let has_create_only_name =
         before["Name"].is_string() && schema.create_only.contains(&PropertyPath::new(["Name"]));
-    if has_create_only_name || !stack_plan::fixed_identity(schema, before, desired).is_empty() {
+    if has_create_only_name || !stack_plan::colliding_properties(schema, before, desired).is_empty() {
         return true;
     }
 

@@ -106,7 +106,7 @@ impl Mapping {
     }
 
     /// Returns a pair (source, target) for each unselected stack from which resources move into a `selected` stack.
-    pub fn sources(&self, selected: &BTreeSet<&StackName>) -> Vec<(StackName, StackName)> {
+    pub fn unselected_sources(&self, selected: &BTreeSet<&StackName>) -> Vec<(StackName, StackName)> {
         let is_selected = |location: &ResourceLocation| selected.contains(&location.stack);
         let mut pairs = BTreeSet::new();
         for entry in &self.own {

@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 pub use self::equal::Ambiguity;
 pub use self::equal::Newcomer;
 use self::mapping::Mapping;
-pub use self::undone::reversed_moves;
+pub use self::undone::moves_back_before_destroy;
 pub use self::unmade::UnmadeEntries;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::manifests::metadata::DO_NOT_REFACTOR;
@@ -53,7 +53,7 @@ use crate::run::StackReason;
 use crate::run::rollback::moves::{Misplaced, RestoredStack, moves_back};
 use crate::run::stack::UnplannedStack;
 use crate::safeguard::Safeguard;
-use crate::stack_plan::changes::snapshots::has_sources;
+use crate::stack_plan::changes::snapshots::is_tracked_snapshot;
 use crate::stack_plan::rollback::resources::ResourceIdentities;
 use crate::stack_plan::{Operation, Plan, identity, is_wanted_in};
 use crate::state::tree::NESTED;
@@ -127,8 +127,8 @@ impl Move {
     /// A [snapshot](crate::stack_plan::changes::snapshots) is exempt. For example, a function may change in the deploy
     /// that moves it, and its Lambda version then has to be replaced. The clean-up deletes the old version once the
     /// former stack has given it up.
-    pub fn check(&self, plan: &Plan) -> Result<()> {
-        if !self.crosses_stacks() || !self.enters(&plan.key) || has_sources(&self.type_name) {
+    pub fn check_not_replaced(&self, plan: &Plan) -> Result<()> {
+        if !self.crosses_stacks() || !self.enters(&plan.key) || is_tracked_snapshot(&self.type_name) {
             return Ok(());
         }
 
@@ -205,10 +205,10 @@ impl Moves {
     }
 
     /// Returns all refusals of the moves: those that depend on the `plans` of the stacks, followed by `self.refusals`.
-    pub(crate) fn refusals_of<'p>(&self, plans: impl Iterator<Item = &'p Plan> + Clone) -> Vec<Error> {
+    pub(crate) fn all_refusals<'p>(&self, plans: impl Iterator<Item = &'p Plan> + Clone) -> Vec<Error> {
         let mut errors = Vec::new();
         for plan in plans.clone() {
-            errors.extend(self.decided.iter().filter_map(|moved| moved.check(plan).err()));
+            errors.extend(self.decided.iter().filter_map(|moved| moved.check_not_replaced(plan).err()));
         }
         for plan in plans {
             errors.extend(self.unmade.check(plan));
@@ -432,7 +432,9 @@ impl Mover {
         for (mapping, region) in &self.mappings {
             let foreign_entries = mapping.foreign.iter().map(|(entry, _)| entry);
             for entry in mapping.own.iter().chain(foreign_entries) {
-                if self.stack(region, &entry.from).is_some() || self.stack(region, &entry.to).is_some() {
+                if self.stack_in_run(region, &entry.from).is_some()
+                    || self.stack_in_run(region, &entry.to).is_some()
+                {
                     keys.insert(RecordKey::new(entry.from.stack.clone(), region.clone()));
                     keys.insert(RecordKey::new(entry.to.stack.clone(), region.clone()));
                 }
@@ -575,7 +577,7 @@ impl Mover {
         to: &ResourceLocation,
     ) {
         let region = &source.key.region;
-        let Some(target) = self.stack(region, to) else { return };
+        let Some(target) = self.stack_in_run(region, to) else { return };
 
         // A departed resource needs no move if it has arrived, or if its old stack wants it back.
         let has_departed = state.destination().is_some();
@@ -591,7 +593,7 @@ impl Mover {
     }
 
     /// Returns the stack of the run that a location is in, or `None` for a stack outside of the run.
-    fn stack(&self, region: &Region, location: &ResourceLocation) -> Option<&MovingStack> {
+    fn stack_in_run(&self, region: &Region, location: &ResourceLocation) -> Option<&MovingStack> {
         self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == location.stack)
     }
 
@@ -607,7 +609,7 @@ impl Mover {
             return Some("it is a nested stack, and only the resources in it can move".to_owned());
         }
 
-        if single_resource_stack::known_name(state.type_name(), state.properties()).is_some() {
+        if single_resource_stack::fixed_stack_name(state.type_name(), state.properties()).is_some() {
             return Some("its EC2 instances are configured with the name of its current stack".to_owned());
         }
 

@@ -35,7 +35,7 @@ impl Mover {
     /// target group. The resources that link it to an owner may have moved already, so all stacks are searched.
     fn owners(&self, candidate: &Move) -> BTreeSet<String> {
         let id = candidate.from.address();
-        let source = self.stack(&candidate.region, &candidate.from);
+        let source = self.stack_in_run(&candidate.region, &candidate.from);
         let Some(state) = source.and_then(|source| source.record.view(id)) else { return BTreeSet::new() };
         let mut owners = BTreeSet::new();
         for record in self.stacks.iter().map(|stack| &stack.record) {

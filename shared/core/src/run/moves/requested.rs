@@ -43,11 +43,11 @@ impl Mover {
         for (mapping, region) in &self.mappings {
             for entry in &mapping.own {
                 let to = self.destination(mapping, region, entry);
-                let Some(source) = self.stack(region, &entry.from) else { continue };
+                let Some(source) = self.stack_in_run(region, &entry.from) else { continue };
                 if entry.renames_stack() {
                     // The rename of a stack makes no move here. `move_equal` later pairs the resources of the two
                     // stacks, once `renamed_to` is set.
-                    if source.reason.leaves() && self.stack(region, &to).is_some() {
+                    if source.reason.leaves() && self.stack_in_run(region, &to).is_some() {
                         renamed_stacks.push((source.key.clone(), to.stack));
                     }
                     continue;
@@ -78,7 +78,7 @@ impl Mover {
 
     /// Whether the templates of the run have a location. For the location of a whole stack, any resource will do.
     fn is_in_templates(&self, region: &Region, location: &ResourceLocation) -> bool {
-        let Some(stack) = self.stack(region, location) else { return false };
+        let Some(stack) = self.stack_in_run(region, location) else { return false };
         if stack.template_types.contains_key(location.address()) {
             return true;
         }
@@ -119,7 +119,7 @@ impl Mover {
         is_listed: impl Fn(&ResourceAddress) -> bool,
     ) -> Result<Vec<Move>> {
         let Some(target) = self
-            .stack(&source.key.region, to)
+            .stack_in_run(&source.key.region, to)
             .filter(|stack| stack.nested_stack_ids.contains_key(to.address().as_str()))
         else {
             return Err(refused(
@@ -159,7 +159,7 @@ impl Mover {
     ) -> Result<Move> {
         let from = source.location(address);
         let region = &source.key.region;
-        let Some(target) = self.stack(region, to) else {
+        let Some(target) = self.stack_in_run(region, to) else {
             return Err(not_in_run(&from, to, to, region));
         };
         let obstacle = match target.type_to_create(to.address()) {

@@ -378,7 +378,7 @@ fn p33_a_new_stack_whose_deploy_has_failed_goes_unless_it_has_data() {
 fn u8_a_plan_holds_only_for_what_it_was_made_from() {
     let basis = |delay: u32| {
         let stack = stack("Api", &json!({"Jobs": queue(delay)}), &json!({"Jobs": queue(9)}));
-        let settings = stack.stack.inputs.config.planned_part();
+        let settings = stack.stack.inputs.config.settings_for_saved_plan();
         (stack.key().clone(), Basis::new(stack.digest_of_records(), settings, &plan(&stack), &[]))
     };
     let input = json!({"assembly": "s3://bucket/a.zip", "options": {"dryRun": true, "exclusively": true}});
@@ -394,7 +394,7 @@ fn u8_a_plan_holds_only_for_what_it_was_made_from() {
             .contains("the state of the stack has changed")
     );
 
-    let (id, body) = saved.write();
+    let (id, body) = saved.id_and_body();
     let given = json!({"planId": id, "options": {"rollback": false}});
     assert_eq!(requested_id(&given), Ok(Some(id.clone())));
     let options = json!({"rollback": false, "requireApproval": "never", "exclusively": true});

@@ -15,7 +15,7 @@ use crate::stack_plan::Retained;
 use crate::state::{PendingDelete, Record, ResourceLocation};
 
 /// Returns the moves that give resources back to their old stacks. `stacks` are all stacks of the destroy.
-pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
+pub fn moves_back_before_destroy(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
     let mut moves: Vec<Move> = Vec::new();
     for (old_key, old_record) in stacks {
         for (departure, new_location) in old_record.departures() {
@@ -90,7 +90,7 @@ fn source_of_move_back(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stack_plan::rollback::steps::pending;
+    use crate::stack_plan::rollback::steps::pending_delete_of;
     use crate::state::{Change, ResourceState};
 
     #[test]
@@ -99,13 +99,13 @@ mod tests {
         let mut record = Record::new(&old);
         for (logical_id, type_name) in [("Files", "AWS::S3::Bucket"), ("Policy", "AWS::S3::BucketPolicy")] {
             let to = ResourceLocation { stack: new.stack.clone(), logical_id: logical_id.to_owned() };
-            Change::Later(pending(
+            Change::Later(pending_delete_of(
                 &logical_id.into(),
                 &ResourceState::new(type_name, "files").into_departure(&to),
             ))
             .apply(&mut record);
         }
-        let moves = reversed_moves(
+        let moves = moves_back_before_destroy(
             &[(&old, &record), (&new, &Record::new(&new))],
             &Retained { listed: &[], all: false },
         );

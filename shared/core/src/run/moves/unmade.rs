@@ -162,7 +162,8 @@ impl Mover {
         // If the file has a chain of moves, only the final destination counts.
         let entry =
             Entry { from: listed_entry.from.clone(), to: self.destination(mapping, region, listed_entry) };
-        let Some(stack) = self.stack(region, &entry.to).or(self.stack(region, &entry.from)) else {
+        let Some(stack) = self.stack_in_run(region, &entry.to).or(self.stack_in_run(region, &entry.from))
+        else {
             if self.lacks_stack_name(&entry) {
                 classified.errors.push(malformed(entry.from.stack.as_str()));
             }
@@ -261,7 +262,7 @@ impl Mover {
     }
 
     fn in_app(&self, region: &Region, location: &ResourceLocation) -> InApp {
-        let Some(stack) = self.stack(region, location) else { return InApp::Unknown };
+        let Some(stack) = self.stack_in_run(region, location) else { return InApp::Unknown };
         let is_in_app = match location.address().as_str() {
             "" => !stack.reason.leaves(),
             id => stack.template_types.contains_key(id),
@@ -272,7 +273,7 @@ impl Mover {
     /// Whether an entry would have moved a resource to a location at which the run now creates one. A snapshot does not
     /// count.
     fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
-        let Some(target) = self.stack(region, to) else { return false };
+        let Some(target) = self.stack_in_run(region, to) else { return false };
         if target.template_types.get(to.address()).is_some_and(|type_name| snapshot(type_name).is_some()) {
             return false;
         }
@@ -288,7 +289,8 @@ impl Mover {
         if self.moves.iter().any(|moved| moved.region == *region && moved.to == *to && moved.from == *from) {
             return true;
         }
-        entry.renames_stack() && self.stack(region, from).is_some_and(|stack| stack.renamed_to.is_some())
+        entry.renames_stack()
+            && self.stack_in_run(region, from).is_some_and(|stack| stack.renamed_to.is_some())
     }
 
     /// Returns why an entry needs no move, or `None` if there is nothing to report: the run makes the move, or the
@@ -319,7 +321,7 @@ impl Mover {
         // refused all such resources, except snapshots and nested stacks. The resources of a nested stack move one by
         // one, which needs no note.
         if is_source_deployed && source_in_app == InApp::No {
-            let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
+            let state = self.stack_in_run(region, from).and_then(|stack| stack.record.view(from.address()));
             let is_snapshot = state.is_some_and(|state| snapshot(state.type_name()).is_some());
             return Ok(is_snapshot.then_some(SkipReason::OutdatedSnapshot));
         }
@@ -383,7 +385,7 @@ impl Mover {
     fn probably_meant_source(&self, region: &Region, Entry { from, to }: &Entry) -> Option<ResourceLocation> {
         // If the run creates nothing at the destination, the entry is stale: its resource was removed or renamed
         // since.
-        if let Some(target) = self.stack(region, to)
+        if let Some(target) = self.stack_in_run(region, to)
             && !target.creates_similar_id(to.address())
         {
             return None;
@@ -403,7 +405,7 @@ impl Mover {
             }
         }
 
-        let destination_type = self.stack(region, to)?.type_to_create(to.address())?;
+        let destination_type = self.stack_in_run(region, to)?.type_to_create(to.address())?;
         let (location, _) = deleted.into_iter().find(|(_, type_name)| type_name == destination_type)?;
         Some(location)
     }

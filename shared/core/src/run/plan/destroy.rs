@@ -11,7 +11,7 @@ use crate::name::{Account, RecordKey};
 use crate::run::documents::config::RunConfig;
 use crate::run::guards::Guards;
 use crate::run::guards::rules::Rules;
-use crate::run::moves::{Moves, reversed_moves};
+use crate::run::moves::{Moves, moves_back_before_destroy};
 use crate::run::stack::FoundRecords;
 use crate::run::stack::references::intent::destroy_intent;
 use crate::stack_plan;
@@ -44,7 +44,7 @@ impl<'c> RunPlan<'c> {
         let stacks = found.into_iter().map(|stack| stack.plan(account, &retained));
         let stacks = stacks.collect::<Result<Vec<StackPlan>>>()?;
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
-        let moves = Moves { decided: reversed_moves(&records, &retained), ..Moves::default() };
+        let moves = Moves { decided: moves_back_before_destroy(&records, &retained), ..Moves::default() };
         // If the rules of the installation do not apply to these stacks, an empty set of rules takes their place.
         let rules = if rules.concern_any_of(&config.stacks()) { rules } else { &Rules::default() };
         let guards = Guards::for_destroy(&task.conditions, rules);

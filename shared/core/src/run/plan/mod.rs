@@ -117,7 +117,7 @@ impl<'c> RunPlan<'c> {
         moves: Moves,
         former_producers: &FormerProducers,
     ) -> Self {
-        let edges = stacks.iter().flat_map(StackPlan::edges).chain(config.order()).collect();
+        let edges = stacks.iter().flat_map(StackPlan::edges).chain(config.order_edges()).collect();
         let keys = stacks.iter().map(|stack| stack.key().clone()).collect();
         let mut plan = Self {
             config,
@@ -134,12 +134,12 @@ impl<'c> RunPlan<'c> {
         // gets a new one. The second makes an update fail instead of losing data, if only AWS knows whether it needs a
         // replacement.
         plan.mark_empty_successors(former_producers);
-        plan.refuse_uncertain_replacements();
+        plan.forbid_uncertain_replacements();
         plan
     }
 
     /// Whether a record belongs to a stack of the run, or to one that is nested in it.
-    pub fn has(&self, key: &RecordKey) -> bool {
+    pub fn has_stack(&self, key: &RecordKey) -> bool {
         self.keys.contains(&root_stack_of(key))
     }
 

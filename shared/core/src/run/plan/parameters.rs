@@ -105,7 +105,7 @@ impl RunPlan<'_> {
         }
 
         if !matches.is_empty() {
-            let order: Edges = self.config.order().into_iter().collect();
+            let order: Edges = self.config.order_edges().into_iter().collect();
             let dependents_of_writer = order.dependents([writer.key()]);
             matches.retain(|found| dependents_of_writer.contains(found.reader));
         }

@@ -167,9 +167,9 @@ impl<'c> RunPlanner<'c> {
         for deployment in deployments {
             let Deployment { stack, planned } = &deployment;
             let config = &stack.stack.inputs.config;
-            let basis = record_digests
-                .get(stack.key())
-                .map(|digest| Basis::new(digest.clone(), config.planned_part(), &planned.plan, &keys));
+            let basis = record_digests.get(stack.key()).map(|digest| {
+                Basis::new(digest.clone(), config.settings_for_saved_plan(), &planned.plan, &keys)
+            });
             let paths = paths.remove(stack.key()).unwrap_or_default();
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
         }

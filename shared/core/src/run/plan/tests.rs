@@ -15,7 +15,7 @@ use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, StackO
 use crate::run::guards::DataGuard;
 use crate::run::guards::alarms::AlarmProblem;
 use crate::run::guards::rules::Rules;
-use crate::run::moves::{Mover, changes, reversed_moves};
+use crate::run::moves::{Mover, changes, moves_back_before_destroy};
 use crate::run::stack::{BoundStack, DeployedTemplates, FoundRecords, StackInputs};
 use crate::run::{Run, RunOperation};
 use crate::stack_plan::Operation;
@@ -273,7 +273,7 @@ fn one_verdict_has_all_refusals() {
     };
     assert_eq!(codes(&verdict), expected);
     assert_eq!(verdict.check().unwrap_err().code(), Code::TerminationProtected);
-    assert_eq!(plan.required_reads(Timing::PredictedValue).regions.len(), 1);
+    assert_eq!(plan.required_reads(Timing::Ahead).regions.len(), 1);
     let required = plan.required_reads(Timing::BeforeHandshake);
     assert_eq!(required.doomed.len(), 1);
     assert_eq!(RequiredReads { doomed: [].into(), ..required }, RequiredReads::default());
@@ -596,11 +596,11 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
 
     let both = config(Task::Destroy(DestroyTask::default()), &["Old", "New"]);
     let plan = destroy_plan(&both, &[("New", &new), ("Old", &old)]);
-    assert!(plan.required_reads(Timing::PredictedValue).partners.is_empty());
+    assert!(plan.required_reads(Timing::Ahead).partners.is_empty());
     assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let listed = ["Jobs".parse().unwrap()];
     let retained = crate::stack_plan::Retained { listed: &listed, all: false };
-    assert_eq!(reversed_moves(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
+    assert_eq!(moves_back_before_destroy(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
 
     let moves = &plan.moves.decided;
     for change in changes::departures(&key("New"), &new, moves) {

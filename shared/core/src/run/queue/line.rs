@@ -102,7 +102,7 @@ pub enum Turn {
     /// No other run is ahead, so the run tries to take its locks.
     TakeLocks,
     /// Ask Step Functions whether this execution still runs, and decide again.
-    Ask(Position),
+    AskIfRunning(Position),
     /// Pause, and poll again. `reason` says who has the stacks, or is ahead in the queue.
     Wait { seconds: u32, reason: Error },
     /// The run ends with `StackLocked` or `Superseded`.
@@ -276,7 +276,7 @@ impl WaitingRun {
 
 /// Decides what a run does next to get its stacks.
 ///
-/// This function makes no requests. The caller answers `Ask` and `TakeLocks`, and calls it again with what it has
+/// This function makes no requests. The caller answers `AskIfRunning` and `TakeLocks`, and calls it again with what it has
 /// learnt, until it has the locks or gets `Wait` or `End`.
 ///
 /// `others` are the other waiting runs. `known_liveness` says for some of them whether Step Functions still runs them.
@@ -300,7 +300,7 @@ pub fn decide(
         (Some(lock_error), _) => lock_error.clone(),
         (None, None) => return Turn::TakeLocks,
         (None, Some(first)) if !known_liveness.contains_key(&first.position) => {
-            return Turn::Ask(first.position.clone());
+            return Turn::AskIfRunning(first.position.clone());
         }
         (None, Some(first)) => this_run.queued_behind_error(first),
     };
@@ -352,7 +352,7 @@ mod tests {
                 Turn::TakeLocks => return "take locks".into(),
                 Turn::Wait { seconds, .. } => return format!("wait {seconds}"),
                 Turn::End(error) => return format!("{}: {}", error.code().name(), error.message()),
-                Turn::Ask(position) => {
+                Turn::AskIfRunning(position) => {
                     let is_over = ended.contains(&position.execution.as_str());
                     let liveness = if is_over { Liveness::Ended } else { Liveness::Running };
                     assert_eq!(asked.insert(position, liveness), None, "nobody is asked about twice");

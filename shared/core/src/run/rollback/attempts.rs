@@ -106,7 +106,7 @@ impl<'l> Attempts<'l> {
             for last in [latest_of_owner, latest_in_stacks].into_iter().flatten() {
                 let attempts =
                     Self::up_to((last, reader.read_summary(last).await?), named, log, reader).await?;
-                if attempts.first() == *run {
+                if attempts.first_run() == *run {
                     return Ok(Some(attempts));
                 }
             }
@@ -136,7 +136,7 @@ impl<'l> Attempts<'l> {
             self.all().flat_map(|(_, summary)| connected_stacks(named, summary)).collect();
 
         let previous =
-            runs_before_last().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
+            runs_before_last().find(|run| run.at < self.first_run().at && !run.changed.is_disjoint(&stacks));
         let Some(previous) = previous else { return Ok(None) };
         if log.is_marked_complete(previous) {
             return Ok(None);
@@ -221,12 +221,12 @@ impl<'l> Attempts<'l> {
     }
 
     /// Returns the earliest attempt.
-    pub fn first(&self) -> &'l LoggedRun {
+    pub fn first_run(&self) -> &'l LoggedRun {
         self.earlier.last().unwrap_or(&self.last).0
     }
 
     /// Returns the moment before each attempt.
-    pub fn points(&self) -> Vec<RollbackPoint> {
+    pub fn points_before_each(&self) -> Vec<RollbackPoint> {
         let is_before = true;
         self.all().map(|(run, _)| run.point(is_before)).collect()
     }
@@ -263,7 +263,7 @@ impl<'l> Attempts<'l> {
     ///
     /// # Errors
     /// Returns the errors of the reader.
-    pub async fn notice_of_live_release<R: LogReader>(
+    pub async fn notice_if_nothing_to_undo<R: LogReader>(
         &self,
         named: &NamedStacks,
         on_data_loss: OnDataLoss,
@@ -317,7 +317,7 @@ impl<'l> Attempts<'l> {
     /// Redeploys are skipped.
     fn preceding_deploy(&self, stacks: &BTreeSet<RecordKey>, log: &'l Log) -> Option<&'l LoggedRun> {
         let mut runs_before_attempts =
-            log.runs.iter().filter(|run| run.at < self.first().at && run.kind != RunKind::Redeploy);
+            log.runs.iter().filter(|run| run.at < self.first_run().at && run.kind != RunKind::Redeploy);
         let run = runs_before_attempts.find(|run| !run.changed.is_disjoint(stacks))?;
         run.is_deploy().then_some(run)
     }
@@ -429,7 +429,7 @@ fn rollback_advice(
         format!(", which destroys {}", listed(&new_stack_names))
     };
 
-    let mut command = super::before_run(stacks, before);
+    let mut command = super::command_to_undo_run(stacks, before);
     if on_data_loss == OnDataLoss::Refuse {
         command = command.with_switch("--refuse-data-loss");
     }
@@ -444,7 +444,7 @@ fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<Re
         return summary.keys();
     }
 
-    let order = summary.order();
+    let order = summary.all_dependencies();
     let mut producers: BTreeSet<RecordKey> =
         summary.keys().into_iter().filter(|key| named.includes(key)).collect();
     let mut consumers = producers.clone();
@@ -505,7 +505,7 @@ fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<RunEntry<'l>> {
 
     let mut run_entries = Vec::new();
     for (stack, history) in &log.histories {
-        let mut entries = history.entries.iter().skip_while(|entry| !point.is_of(entry));
+        let mut entries = history.entries.iter().skip_while(|entry| !point.is_run_of(entry));
         if let Some(key) = entries.next() {
             run_entries.push(RunEntry { stack, key, next_entry: entries.next() });
         }

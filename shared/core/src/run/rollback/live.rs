@@ -101,7 +101,7 @@ fn entries_since<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> &'l [E
 fn entry_of_run<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> Option<&'l EntryKey> {
     let entry = entries_since(stack, run, log).first()?;
     let is_before = true;
-    run.point(is_before).is_of(entry).then_some(entry)
+    run.point(is_before).is_run_of(entry).then_some(entry)
 }
 
 /// Whether a complete run has changed the stack since `run`. Runs that only repeat its stored templates do not count.

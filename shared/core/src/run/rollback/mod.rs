@@ -43,7 +43,7 @@ use crate::state::Record;
 pub const PREVIOUS: &str = "previous";
 
 /// Returns the command that rolls stacks back to how they were before a run. [`way_back`] finds the run for a whole deploy.
-pub fn before_run<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, run: &str) -> NextCommand {
+pub fn command_to_undo_run<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, run: &str) -> NextCommand {
     NextCommand::rollback_to(stacks, &format!("{run}{BEFORE}"))
 }
 
@@ -121,16 +121,16 @@ impl RollbackPoint {
     /// # Errors
     /// Returns `CannotRollBack` if the history may lack one of them.
     pub fn entries_to_undo<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
-        // A point lies just before or just after one run, the target run, and `is_of` recognizes the entry of that run.
+        // A point lies just before or just after one run, the target run, and `is_run_of` recognizes the entry of that run.
         // This entry stays unless the point is before the run.
         let is_kept =
-            |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.time() <= self.at };
+            |entry: &EntryKey| if self.is_run_of(entry) { !self.is_before } else { entry.time() <= self.at };
         let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(is_kept));
 
         // Old entries may have been trimmed. The history is known to be long enough if it has an entry that stays, or
         // the entry of the target run.
         let begins_after_point =
-            kept.is_empty() && rolled_back.first().is_some_and(|first| !self.is_of(first));
+            kept.is_empty() && rolled_back.first().is_some_and(|first| !self.is_run_of(first));
         if history.is_trimmed && begins_after_point {
             return Err(refusal(format!(
                 "the history of {key} no longer reaches back to the deploy `{}`",

@@ -64,7 +64,7 @@ impl<'l> Target<'l> {
     /// Returns the target that undoes the last deploy with all of its attempts.
     fn before(attempts: Attempts<'l>) -> Self {
         let is_before = true;
-        Self { point: attempts.first().point(is_before), attempts, is_last_deploy: true }
+        Self { point: attempts.first_run().point(is_before), attempts, is_last_deploy: true }
     }
 
     /// Returns the rollback that adds the other stacks of the deploy to the named ones. Returns `None` if none of the

@@ -165,7 +165,10 @@ struct Replay<'p> {
 }
 
 fn hint_of_earlier_move(run: &str) -> String {
-    format!("the move began in an earlier deploy; to undo that too, run {}", super::before_run([], run))
+    format!(
+        "the move began in an earlier deploy; to undo that too, run {}",
+        super::command_to_undo_run([], run)
+    )
 }
 
 impl<'p> Replay<'p> {

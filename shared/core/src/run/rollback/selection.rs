@@ -93,7 +93,7 @@ impl<'a> RollbackScope<'a> {
     }
 
     fn is_entry_of_attempt(&self, entry: &EntryKey) -> bool {
-        self.attempts.iter().any(|attempt| attempt.is_of(entry))
+        self.attempts.iter().any(|attempt| attempt.is_run_of(entry))
     }
 
     /// Whether a rollback to `previous` leaves a stack out because only a separate deploy has changed it. For example,
@@ -117,9 +117,9 @@ impl<'a> RollbackScope<'a> {
     }
 
     /// Returns the stacks that were created after the rollback point, each with the run that created it. The caller
-    /// reads the summary of that run, and asks [`Self::has_joined`] whether the rollback includes the stack. The list
+    /// reads the summary of that run, and asks [`Self::includes_created_stack`] whether the rollback includes the stack. The list
     /// is empty for `previous` and for named stacks, where no stack joins.
-    pub fn creators(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
+    pub fn stacks_created_after_point(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
         if self.is_previous || self.has_named_stacks() {
             return Vec::new();
         }
@@ -148,7 +148,7 @@ impl<'a> RollbackScope<'a> {
     /// The new stack must be in a stage of the target deploy, and both runs must be of the same app. If both runs name
     /// an app, the names must be equal, and `later` must have a stack that the target deploy has chosen. Otherwise both
     /// runs must have chosen the same stack: a shared dependency, such as a network stack, may serve several apps.
-    pub fn has_joined(&self, key: &RecordKey, later: &DeploySummary) -> bool {
+    pub fn includes_created_stack(&self, key: &RecordKey, later: &DeploySummary) -> bool {
         let Some(created) = later.stack(key) else { return false };
         let is_chosen_in_target = |stack: &LoggedStack| {
             self.summary.stack(&stack.key()).is_some_and(|member| !member.is_dependency)
@@ -168,8 +168,8 @@ impl<'a> RollbackScope<'a> {
     /// For example, run `a` deploys `Db`, a destroy removes `Db`, and run `c` creates `Db` again. The destroy has
     /// deleted the history, so only the summary of `a` shows that the name was used before. `self.summary` is not
     /// enough. It merges all attempts, and the stack may have been destroyed between two of them.
-    pub fn possible_predecessors(&self, creation: &EntryKey) -> Vec<&'a LoggedRun> {
-        if self.point.is_of(creation) {
+    pub fn runs_that_may_show_predecessor(&self, creation: &EntryKey) -> Vec<&'a LoggedRun> {
+        if self.point.is_run_of(creation) {
             return Vec::new();
         }
 
@@ -203,8 +203,8 @@ impl<'a> RollbackScope<'a> {
         Some(!stack.leaves)
     }
 
-    /// Returns the stacks that may go back, each with its history. `joined` has the stacks from [`Self::creators`] for
-    /// which `has_joined` is true.
+    /// Returns the stacks that may go back, each with its history. `joined` has the stacks from [`Self::stacks_created_after_point`] for
+    /// which `includes_created_stack` is true.
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
         let mut candidates = Vec::new();
         for (key, history) in &self.log.histories {
@@ -243,7 +243,7 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns a warning if a stack is excluded from the rollback, because it is another stack with the same name, or
     /// belongs to another app now.
-    pub fn exclusion(
+    pub fn exclusion_warning(
         &self,
         key: &RecordKey,
         record: &Record,
@@ -271,7 +271,7 @@ impl<'a> RollbackScope<'a> {
         let existed_in_target = self.summary.stack(key).is_some_and(|stack| self.existed_at_point(stack));
         // The stack existed at the rollback point, yet a later run found no stack. So the stack was destroyed in
         // between. This also holds if the later run is just another attempt of the target deploy.
-        if first.before == Before::New && !self.point.is_of(first) && existed_in_target {
+        if first.before == Before::New && !self.point.is_run_of(first) && existed_in_target {
             return true;
         }
 
@@ -498,6 +498,6 @@ pub fn revision_is_gone(key: &RecordKey, first: &EntryKey, kept: Option<&EntryKe
     let error = cannot_go_back(key, first, why);
     let Some(kept) = kept else { return error };
 
-    let command = super::before_run([key], &kept.run);
+    let command = super::command_to_undo_run([key], &kept.run);
     error.hint(format!("to roll back further, to the newest version that is kept, run {command}"))
 }

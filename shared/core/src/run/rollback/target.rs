@@ -393,7 +393,7 @@ impl LastDeploy {
             let Some(point) = reader.read_summary(rollback).await?.returns_to else { continue };
 
             for key in &stacks {
-                if undoes_earlier_deploy(&point, key, attempts.first(), log) {
+                if undoes_earlier_deploy(&point, key, attempts.first_run(), log) {
                     let message = format!(
                         "it is unclear which deploy to undo: the rollback `{}` already rolled back the last deploy of {key}, and \
                          earlier ones too",

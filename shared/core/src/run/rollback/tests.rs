@@ -115,7 +115,7 @@ impl Account {
         let patterns = stacks.iter().map(|&name| name.to_owned()).collect();
         let search = LastDeploy { deployer, stacks: NamedStacks { patterns, region: None } };
         self.reads.set(0);
-        search.find(&log, self).now_or_never().unwrap().map(|attempts| attempts.first().at.as_millis())
+        search.find(&log, self).now_or_never().unwrap().map(|attempts| attempts.first_run().at.as_millis())
     }
 
     fn scope<'a>(&'a self, log: &'a Log, rollback_to: &str) -> RollbackScope<'a> {
@@ -250,7 +250,7 @@ fn an_unchanged_deploy_stays_in_the_log_only_if_it_is_the_first_after_an_incompl
         .unchanged(6, &["A"]);
 
     let log = account.log();
-    let obsolete = log.obsolete(|_| true, Timestamp::from_millis(7)).summaries;
+    let obsolete = log.obsolete(|_| true, Timestamp::from_millis(7)).log_object_keys;
     let times: Vec<_> =
         obsolete.iter().map(|location| &location.split_once("unchanged/").unwrap().1[12..13]).collect();
     assert_eq!(times, ["2", "6"]);
@@ -335,8 +335,8 @@ fn a_quiet_stack_keeps_only_its_own_runs_in_the_log() {
     }
     let log = account.deploy(101, Some("blog"), &["Blog", "?Failed"]).trimmed("Busy", 20).log();
 
-    assert_eq!(log.obsolete(|_| true, Timestamp::from_millis(89 * DAY)).summaries, [""; 0]);
-    let obsolete = log.obsolete(|_| true, Timestamp::from_millis(100 * DAY)).summaries;
+    assert_eq!(log.obsolete(|_| true, Timestamp::from_millis(89 * DAY)).log_object_keys, [""; 0]);
+    let obsolete = log.obsolete(|_| true, Timestamp::from_millis(100 * DAY)).log_object_keys;
     let kept: Vec<i64> = log
         .runs
         .iter()
@@ -390,8 +390,12 @@ fn a_later_stack_joins_only_the_deploy_of_its_own_app() {
         let account = Account::default().deploy(1, first, &["+Shop"]).deploy(2, later, stacks);
         let log = account.log();
         let scope = account.scope(&log, "run-of-1");
-        assert_eq!(scope.creators().len(), 1);
-        assert_eq!(scope.has_joined(&key("Extra"), &account.summaries[&2]), joins, "{later:?} {stacks:?}");
+        assert_eq!(scope.stacks_created_after_point().len(), 1);
+        assert_eq!(
+            scope.includes_created_stack(&key("Extra"), &account.summaries[&2]),
+            joins,
+            "{later:?} {stacks:?}"
+        );
     }
 }
 
@@ -401,7 +405,7 @@ fn an_earlier_run_tells_that_a_stack_was_destroyed_before_its_name_came_back() {
         let account = account.deploy(2, None, &["~A"]).deploy(3, None, &["A", "+B"]);
         let log = account.log();
         let scope = account.scope(&log, "run-of-2");
-        let runs = scope.possible_predecessors(&entry_key(3, RunKind::Deploy, Before::New));
+        let runs = scope.runs_that_may_show_predecessor(&entry_key(3, RunKind::Deploy, Before::New));
         runs.iter().find_map(|run| {
             scope.existed_according_to(&key("B"), run, &account.summaries[&run.at.as_millis()])
         })
@@ -421,7 +425,7 @@ fn only_the_first_attempt_tells_that_a_stack_was_new_at_the_rollback_point() {
         let log = account.log();
         let scope = RollbackScope { summary: &account.summaries[&3], ..account.scope(&log, "run-of-2~1") };
 
-        let runs = scope.possible_predecessors(&entry_key(3, RunKind::Deploy, Before::New));
+        let runs = scope.runs_that_may_show_predecessor(&entry_key(3, RunKind::Deploy, Before::New));
         runs.iter().find_map(|run| {
             scope.existed_according_to(&key("B"), run, &account.summaries[&run.at.as_millis()])
         })
@@ -442,7 +446,7 @@ fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
         let rolled_back = scope.entries_to_undo(&key("B"), &log.histories[&key("B")]).unwrap();
         let rolled_back: Vec<_> =
             rolled_back.iter().map(|entry| (entry.clone(), StoredEntry::default())).collect();
-        scope.exclusion(&key("B"), &record, &rolled_back).unwrap_or_default()
+        scope.exclusion_warning(&key("B"), &record, &rolled_back).unwrap_or_default()
     };
     let shop = Some("shop");
     let first = || Account::default().deploy(2, shop, &["+A", "+B"]);
@@ -466,7 +470,7 @@ fn the_history_of_a_pruned_stack_stays_while_its_app_can_go_back_there() {
         let found = log.obsolete(|stack| *stack == key(deployed), Timestamp::from_millis(now));
         (
             found.histories.iter().map(|history| history.stack.to_string()).collect::<Vec<_>>().join(" "),
-            found.summaries.len(),
+            found.log_object_keys.len(),
         )
     };
     assert_eq!(obsolete("A", 100 * DAY), (String::new(), 0));

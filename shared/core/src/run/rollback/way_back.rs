@@ -81,7 +81,7 @@ impl WayBack {
                 stacks.insert(key);
             }
         }
-        Ok((!stacks.is_empty()).then(|| Self::Rollback { stacks, before: attempts.first().name.clone() }))
+        Ok((!stacks.is_empty()).then(|| Self::Rollback { stacks, before: attempts.first_run().name.clone() }))
     }
 
     /// Returns the destroy of the stacks that a first deploy has created, or `None` if none of them exists.
@@ -110,7 +110,7 @@ impl WayBack {
 
     pub fn command(&self) -> NextCommand {
         match self {
-            Self::Rollback { stacks, before } => super::before_run(stacks, before),
+            Self::Rollback { stacks, before } => super::command_to_undo_run(stacks, before),
             Self::Destroy { stacks, imported, .. } => destroy_except(stacks, imported),
         }
     }

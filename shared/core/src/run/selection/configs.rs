@@ -95,7 +95,7 @@ impl StackSettings<'_> {
             tags: stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
             termination_protection: stack.termination_protection,
             notification_arns: self.topics(stack),
-            role: stack.role(self.allowed_roles),
+            role: stack.allowed_role(self.allowed_roles),
             depends_on: stack.declared_dependencies.clone(),
             adopted: self.adopted.get(&key).cloned(),
             stage: stack.stage.clone(),

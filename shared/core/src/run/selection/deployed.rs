@@ -16,7 +16,7 @@ use crate::error::Result;
 use crate::name::{LogicalId, RecordKey};
 use crate::references::edges::Extract;
 use crate::revision::Revision;
-use crate::run::stack::references::followers::deleted_resource;
+use crate::run::stack::references::followers::resource_deleted_by_failed_run;
 use crate::stack_plan::Recorded;
 use crate::stack_plan::removal::leftovers::has_logical_or_physical_id;
 use crate::state::{Record, ResourceLocation};
@@ -68,7 +68,7 @@ impl DeployedRevision {
             stack: revision.description(),
             member,
             forgotten,
-            deleted_by_failed_run: deleted_resource(record, &revision),
+            deleted_by_failed_run: resource_deleted_by_failed_run(record, &revision),
             move_destinations: record.departures().into_iter().map(|(_, to)| to).collect(),
         })
     }

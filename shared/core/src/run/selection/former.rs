@@ -100,7 +100,7 @@ impl<'m> MovesOfRegion<'m> {
     /// Returns the stacks outside of the app from which resources may move, each with its targets among the selected
     /// stacks. A source is either named in a mapping file, or shares an unfinished move with a selected stack.
     pub fn sources(&self, selection: &Selection) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
-        let mut source_target_pairs = self.mapping.sources(&self.selected_names());
+        let mut source_target_pairs = self.mapping.unselected_sources(&self.selected_names());
         for (key, record) in &self.selected {
             let unfinished_move_partners = record.map(Record::move_partners).unwrap_or_default();
             source_target_pairs
@@ -111,7 +111,7 @@ impl<'m> MovesOfRegion<'m> {
         for (from, to) in source_target_pairs {
             let source = RecordKey::new(from, self.region.clone());
             // `selection.app` has all stacks of the app, also those that are not selected.
-            if !selection.app.contains(&source) {
+            if !selection.stacks_of_app.contains(&source) {
                 sources.entry(source).or_default().insert(RecordKey::new(to, self.region.clone()));
             }
         }

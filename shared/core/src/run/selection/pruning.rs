@@ -63,7 +63,7 @@ impl<'p> Pruning<'p> {
         Self {
             app_name,
             has_prune_flag,
-            app_stacks: &selection.app,
+            app_stacks: &selection.stacks_of_app,
             stacks_to_deploy,
             move_sources,
             unselected_new_stacks: Vec::new(),

@@ -88,7 +88,7 @@ impl Case {
             account,
             selection: Selection {
                 stacks: stacks(&self.selected),
-                app: keys().collect(),
+                stacks_of_app: keys().collect(),
                 ..Selection::default()
             },
             members: Members::new(),

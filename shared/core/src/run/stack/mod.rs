@@ -136,7 +136,7 @@ pub struct UnplannedStack {
     /// Whether the run only removes resources from the record, and leaves them in AWS.
     pub only_forgets: bool,
     /// The *retired* exports, which have left the template but stay for their consumers. The value lists the consumers.
-    pub retire: BTreeMap<ExportName, Vec<String>>,
+    pub exports_to_retire: BTreeMap<ExportName, Vec<String>>,
     /// When the run has locked its stacks.
     pub begun_at: Timestamp,
     /// Whether the history says that the deploy before this one has failed.
@@ -187,7 +187,7 @@ impl UnplannedStack {
             allowed_leftovers: Vec::new(),
             held_by_leftovers: BTreeSet::new(),
             only_forgets: false,
-            retire: BTreeMap::new(),
+            exports_to_retire: BTreeMap::new(),
             begun_at: Timestamp::EPOCH,
             has_failed_deploy: false,
             open_calls: BTreeSet::new(),
@@ -269,7 +269,7 @@ impl UnplannedStack {
 
     /// Returns the paths of the nested stacks that the run will create. `own_reads` must have been filled, because its
     /// keys are the paths of all templates.
-    pub fn new_nested(&self) -> impl Iterator<Item = &StackPath> {
+    pub fn new_nested_paths(&self) -> impl Iterator<Item = &StackPath> {
         self.own_reads.keys().filter(|path| self.is_new_nested_stack(path))
     }
 
@@ -318,10 +318,12 @@ impl UnplannedStack {
     }
 
     /// Returns the record of the stack or nested stack at a path, as the starting point of the plan. It differs from
-    /// the stored record in two ways: [`before`] restores the exports that an interrupted run has withdrawn, and the
+    /// the stored record in two ways: [`with_withdrawn_exports_restored`] restores the exports that an interrupted run has withdrawn, and the
     /// retired exports are left out.
     pub(crate) fn record_before_plan(&self, path: &StackPath) -> Option<Record> {
-        self.record_at(path).map(|record| without_retired(before(record), self.retire.keys()))
+        self.record_at(path).map(|record| {
+            without_retired(with_withdrawn_exports_restored(record), self.exports_to_retire.keys())
+        })
     }
 
     /// Returns the names that each stack of the tree will export, and its record before the run. Nested
@@ -381,7 +383,7 @@ fn keeps_exports(changes: &StackChanges) -> bool {
 
 /// Returns a copy of the record with its *withdrawn* exports restored: the exports that an interrupted run had begun to
 /// remove. The new plan decides about these exports again.
-pub fn before(record: &Record) -> Record {
+pub fn with_withdrawn_exports_restored(record: &Record) -> Record {
     let mut restored = record.clone();
     export_state::republish(&mut restored);
     restored

@@ -147,7 +147,7 @@ impl UnplannedStack {
 
         let mut parts = IndexMap::new();
         for (path, stack) in tree.stacks() {
-            let mut listing = exports::listing(&tree.outputs(path, sources)?);
+            let mut listing = exports::output_entries(&tree.outputs(path, sources)?);
             let mut certain = find_changing_outputs(&mut listing, |likelihood| {
                 resources.with_unknown_up_to(likelihood, || tree.outputs(path, sources))
             });
@@ -162,7 +162,7 @@ impl UnplannedStack {
             };
             let mut references = references_in(&stack.template);
             if let Some(deployed) = self.deployed.templates.get(path) {
-                references = references.and(references_in(deployed));
+                references = references.merged_with(references_in(deployed));
             }
 
             let before = self.record_before_plan(path).unwrap_or_else(|| self.empty_record(path));
@@ -219,8 +219,10 @@ impl UnplannedStack {
         let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
             && Expansion::any_is_outdated(tree);
         let has_other_outputs = |(path, part): (&StackPath, &StackChanges)| match self.record_at(path) {
-            Some(record) => part.listing.differs(&without_retired(record.clone(), self.retire.keys())),
-            None => part.listing.differs(&self.empty_record(path)),
+            Some(record) => {
+                part.listing.differs_from(&without_retired(record.clone(), self.exports_to_retire.keys()))
+            }
+            None => part.listing.differs_from(&self.empty_record(path)),
         };
 
         !plan.moved_resources.is_empty()
@@ -298,7 +300,7 @@ fn find_changing_outputs(
         [ChangeLikelihood::Unexpected, ChangeLikelihood::OnReplacement, ChangeLikelihood::OnUpdate]
     {
         let listing_with_unknowns =
-            evaluate(likelihood).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
+            evaluate(likelihood).map(|outputs| exports::output_entries(&outputs)).unwrap_or_default();
         let affected_keys: Vec<String> = listing.unknown_in(&listing_with_unknowns).cloned().collect();
         if affected_keys.is_empty() {
             break;

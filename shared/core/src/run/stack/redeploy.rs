@@ -8,7 +8,7 @@
 //! Two functions also serve other runs. `check_expected_revision` guards rollbacks and prunes. `spare_leftovers`
 //! decides for every run what becomes of the *leftovers*, the resources that an earlier run failed to delete.
 
-use crate::assembly::templates::forget::forgotten;
+use crate::assembly::templates::forget::forgotten_ids;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::revision::Revision;
@@ -198,8 +198,9 @@ impl UnplannedStack {
         // the id, an earlier run has released the resource. The step then removes a newer resource with the same
         // logical id, which the user has not released.
         let (path, logical_id) = step.address.parts();
-        let lists_as_forgotten =
-            |template: &Template| forgotten(template).any(|forgotten_id| forgotten_id.as_str() == logical_id);
+        let lists_as_forgotten = |template: &Template| {
+            forgotten_ids(template).any(|forgotten_id| forgotten_id.as_str() == logical_id)
+        };
         let is_forgotten_now = tree.stack(&path).is_ok_and(|stack| lists_as_forgotten(&stack.template));
         is_forgotten_now && !self.deployed.templates.get(&path).is_some_and(lists_as_forgotten)
     }

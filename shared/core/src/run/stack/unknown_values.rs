@@ -14,7 +14,7 @@ use crate::value::{Node, Piece, Reason, Text};
 
 /// Returns the outputs and exports that the stack at `path` will publish. Their values are mostly unknown.
 pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &StackPath) -> Result<OutputEntries> {
-    Ok(exports::listing(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
+    Ok(exports::output_entries(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
 }
 
 /// Returns the names that the stack at `path` will export. `before` is the record of that stack, or `None` if it is

@@ -12,7 +12,7 @@ use crate::name::RecordKey;
 use crate::provider::Open;
 use crate::references::export_state;
 use crate::references::imports::{Save, record_imports};
-use crate::run::documents::begun::{Begun, retained};
+use crate::run::documents::begun::{Begun, addresses_with_retain_policy};
 use crate::run::documents::result::{Outcome, StackSummary};
 use crate::state::stack_records::StackRecords;
 use crate::state::{Change, Deploy, Record, tree};
@@ -174,7 +174,8 @@ pub fn close_unfinished(
     // there is any such resource, the new imports stay on record.
     let has_no_surviving_resources = !records.record.has_unfinished_moves()
         && records.record.pending_resources().next().is_none()
-        && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
+        && begun
+            .is_some_and(|begun| addresses_with_retain_policy(&records.record).is_subset(&begun.retained));
 
     let mut has_restored_exports = false;
     for (path, record) in records.all_records_mut() {
@@ -386,7 +387,7 @@ mod tests {
     fn a_nested_stack_in_which_nothing_came_to_be_is_left() {
         let nested = BTreeMap::from([("N".into(), "arn:n".to_owned())]);
         let mut record = Record::new(&key("P"));
-        for (path, state) in tree::missing(&record, &nested) {
+        for (path, state) in tree::states_of_missing_stacks(&record, &nested) {
             record.put_resource(&path, state);
         }
         let open = |logical_id: &str| Open {

@@ -33,7 +33,7 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
         // The detail has the ARN of the run that will report on the rollback. `RollbackReport::is_due` looks for it.
         return error.detail("rollback", RollbackReport::run_of(run).execution);
     }
-    let mut undo_command = rollback::before_run([], &run.name);
+    let mut undo_command = rollback::command_to_undo_run([], &run.name);
     if options.on_export_change == OnExportChange::Follow {
         undo_command = undo_command.updating_consumers();
     }
@@ -127,7 +127,7 @@ fn error_of_rollback(deploy: &Run, stacks: &[StackSummary], staged: &[RecordKey]
         let hint = format!(
             "{} shows why; to try the rollback again, run {}",
             NextCommand::logs(&deploy.name),
-            rollback::before_run(&not_restored, &deploy.name)
+            rollback::command_to_undo_run(&not_restored, &deploy.name)
         );
         return Some(Error::new(Code::CannotRollBack, message).hint(hint));
     }

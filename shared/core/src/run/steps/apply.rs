@@ -112,7 +112,8 @@ mod tests {
         for (codes, others, is_interrupted, expected) in table {
             let errors = codes.iter().map(|code| Error::new(*code, "m")).collect();
             let reported = error_of_steps(errors, others, is_interrupted).err();
-            let reported: Vec<Code> = reported.iter().flat_map(Error::each).map(Error::code).collect();
+            let reported: Vec<Code> =
+                reported.iter().flat_map(Error::single_errors).map(Error::code).collect();
             assert_eq!(reported, expected, "{codes:?}, {others:?}, {is_interrupted}");
         }
     }

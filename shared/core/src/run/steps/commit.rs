@@ -34,14 +34,14 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
     // even the stacks with nothing to delete. So the clean-up counts only if it still has exports to remove, or export
     // names to add to the proxy stack.
     let awaits_clean_up = !is_cleaned_up && (has_exports_left || plan.proxy_awaits_exports());
-    let is_complete = !awaits_clean_up && !evaluation.left_over;
+    let is_complete = !awaits_clean_up && !evaluation.has_leftovers;
     record_reads(records, plan, evaluation, is_complete);
 
     let has_succeeded = true;
     record_deploy(records, plan, evaluation, has_succeeded);
     // The moves into this stack are finished, because its deployed templates now have the new logical ids.
     records.record.finish_arrivals();
-    evaluation.left_over || has_exports_left
+    evaluation.has_leftovers || has_exports_left
 }
 
 /// Returns the warnings about a stack that is deployed. `record` is its record before the commit.
@@ -110,11 +110,11 @@ pub struct Committed<'a> {
     pub plan: &'a Plan,
     pub steps: &'a [DoneStep],
     /// Whether the clean-up has run, or had nothing to delete.
-    pub cleaned: bool,
+    pub is_cleaned_up: bool,
     /// Whether something is left to delete, as [`commit`] returns it.
-    pub left_over: bool,
+    pub has_something_to_delete: bool,
     /// Whether the commit has changed more in the records than the digest of the deployed templates.
-    pub changed: bool,
+    pub has_changed_records: bool,
     /// The change of the record's format version, such as `8→9`, or `None` if it stays the same.
     pub migrated: Option<String>,
 }
@@ -128,7 +128,7 @@ impl Committed<'_> {
     }
 
     fn outcome(&self) -> Outcome {
-        if !self.cleaned && (self.left_over || self.plan.proxy_awaits_exports()) {
+        if !self.is_cleaned_up && (self.has_something_to_delete || self.plan.proxy_awaits_exports()) {
             return Outcome::DeletesPending;
         }
         // A planned `Check` is no change in itself. Its resource is updated only if a value that it refers to has
@@ -138,7 +138,7 @@ impl Committed<'_> {
         // A reported `Note` has changed only the record, and no resource.
         let has_changed_resources = self.steps.iter().any(|step| step.operation != Work::Note);
         // Migrating a record to a newer format version is not a deploy.
-        let has_changed_records = self.changed && self.migrated.is_none();
+        let has_changed_records = self.has_changed_records && self.migrated.is_none();
         if has_planned_changes || has_changed_resources || has_changed_records {
             Outcome::Deployed
         } else {
@@ -246,7 +246,14 @@ mod tests {
             (&check, &updated, false, false, true, raised(), Deployed),
         ];
         for (plan, steps, cleaned, left_over, changed, migrated, expected) in table {
-            let committed = Committed { plan, steps, cleaned, left_over, changed, migrated };
+            let committed = Committed {
+                plan,
+                steps,
+                is_cleaned_up: cleaned,
+                has_something_to_delete: left_over,
+                has_changed_records: changed,
+                migrated,
+            };
             let what = format!("{committed:?}");
             let state = committed.summary(&Record::new(&plan.key));
             assert_eq!((state.outcome, state.counts), (expected, Some(plan.counts())), "{what}");

@@ -40,7 +40,7 @@ impl Ending<'_> {
             stacks: self.summaries(),
             notices: first_items(&notices),
             warnings: first_items(&warnings),
-            result: self.run.document(RunResult::NAME),
+            result: self.run.document_key(RunResult::NAME),
             plan: None,
             plan_id: None,
             refusals: Vec::new(),
@@ -69,7 +69,7 @@ impl Ending<'_> {
                 .into_iter()
                 .map(|(summary, report)| StackResult::new(summary, report))
                 .collect(),
-            timeline: did_anything.then(|| self.run.document(TIMELINE)),
+            timeline: did_anything.then(|| self.run.document_key(TIMELINE)),
             shown: None,
             plans: None,
             destroy: None,

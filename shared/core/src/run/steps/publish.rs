@@ -47,7 +47,7 @@ pub struct Evaluation {
     pub stacks: BTreeMap<StackPath, StackEvaluation>,
     /// Whether there is any leftover: a recorded resource that the template no longer has, or a pending delete. A
     /// custom resource whose delete has failed does not count, because it no longer protects its imports.
-    pub left_over: bool,
+    pub has_leftovers: bool,
     /// The addresses of the leftovers, of the nested stacks that contain them, and of all their dependencies.
     leftovers: BTreeSet<ResourceAddress>,
     /// The addresses of the outdated snapshots, of the nested stacks that contain them, and of all their dependencies.
@@ -57,7 +57,7 @@ pub struct Evaluation {
     /// The *fingerprints* (digests that identify physical resources) of the existing AWS resources that the deploy has
     /// imported into the stack, such as a bucket. Other stacks may already use their values.
     imported_fingerprints: BTreeSet<String>,
-    /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`]. Unlike `leftovers`, it
+    /// The addresses that wait for a delete, as the record lists them in [`Deploy::has_leftovers`]. Unlike `leftovers`, it
     /// has all custom resources too, and no dependencies.
     awaiting_delete: Vec<String>,
     /// The fingerprint of each resource that the template has, as the record lists them in [`Deploy::resources`].
@@ -106,7 +106,7 @@ impl Evaluation {
 
         Self {
             stacks,
-            left_over: !leftovers.is_empty(),
+            has_leftovers: !leftovers.is_empty(),
             leftovers,
             outdated_snapshots,
             imported_fingerprints: BTreeSet::new(),
@@ -159,7 +159,7 @@ impl Evaluation {
 
             let outputs = tree.outputs(path, sources)?;
             let tracer = Tracer { tree, record, imports: &plan.imports };
-            let origins = tracer.origins(path, &exports::listing(&outputs));
+            let origins = tracer.export_provenances(path, &exports::output_entries(&outputs));
             let published = Published { origins, ..exports::to_published(&outputs)? };
 
             stacks.insert(path.to_owned(), StackEvaluation { published, reads, deploy });
@@ -206,7 +206,7 @@ impl Evaluation {
         // A nested stack may import a value, and pass it through an output to a leftover in the root or in another
         // nested stack. Such a leftover has no logical id in this stack. So if the tree has any leftover or outdated
         // snapshot, every stack gets the empty (*detached*) address, which stands for these users elsewhere.
-        if self.left_over || !self.outdated_snapshots.is_empty() {
+        if self.has_leftovers || !self.outdated_snapshots.is_empty() {
             users.insert(ResourceAddress::detached().clone());
         }
         users
@@ -486,7 +486,11 @@ pub(crate) mod testing {
             reads: Reads { imports: imports.iter().map(|name| import(name)).collect(), ..Reads::default() },
             deploy: Deploy { stack_id: "id".into(), ..Deploy::default() },
         };
-        Evaluation { stacks: [(StackPath::ROOT, stack)].into(), left_over, ..Evaluation::default() }
+        Evaluation {
+            stacks: [(StackPath::ROOT, stack)].into(),
+            has_leftovers: left_over,
+            ..Evaluation::default()
+        }
     }
 
     pub fn plan(held: &[&str], replaced: &[&str]) -> Plan {
@@ -574,7 +578,7 @@ mod tests {
     #[test]
     fn what_the_template_lacks_is_left_over() {
         let queue = || ResourceState::new("AWS::SQS::Queue", "q");
-        let of = |record: &Record| Evaluation::new(BTreeMap::new(), record, |id| id == "Kept").left_over;
+        let of = |record: &Record| Evaluation::new(BTreeMap::new(), record, |id| id == "Kept").has_leftovers;
         let mut record = record("P", json!({}));
         record.put_resource(&"Kept".into(), queue());
         assert!(!of(&record));

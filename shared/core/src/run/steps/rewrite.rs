@@ -111,7 +111,7 @@ impl<'a> AssetStorages<'a> {
         let redirections = AssetRedirections::new(&declared.manifests, &asset_keys, target, storage);
 
         let redirected_address = |bucket: &str, object_key: &str, region: Option<&str>| {
-            redirections.address(bucket, object_key, region)
+            redirections.bucket_and_key(bucket, object_key, region)
         };
         let files =
             collect(key.stack.as_str(), &declared.manifests, &declared.templates, redirected_address)?;

@@ -136,7 +136,7 @@ impl Planned {
     pub fn among_other_stacks(mut self) -> Self {
         let plan = &mut self.plan;
         for step in &plan.applies {
-            if step.may_be_held() {
+            if step.needs_consumer_check() {
                 plan.coordination.steps_replacing_held.push(step.id.clone());
             }
         }

@@ -38,7 +38,10 @@ impl UnchangedStacks {
     /// the changed stacks that it has to wait for: those that it needs directly or through unchanged ones.
     ///
     /// For example, if `Api` needs the unchanged `Data`, which needs `Network`, then `Api` waits for `Network`.
-    pub fn bypass(&self, levels: &[Vec<StackOfLevel>]) -> BTreeMap<RecordKey, BTreeSet<String>> {
+    pub fn needs_past_unchanged_stacks(
+        &self,
+        levels: &[Vec<StackOfLevel>],
+    ) -> BTreeMap<RecordKey, BTreeSet<String>> {
         let mut needs_of_unchanged = BTreeMap::<String, BTreeSet<String>>::new();
         let mut needs_past_unchanged = BTreeMap::new();
         // Producers come first, so `needs_of_unchanged` already has every unchanged stack that this one needs.

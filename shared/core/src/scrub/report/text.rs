@@ -72,7 +72,7 @@ impl Report {
             number => format!("{} in cdkd's own files.", Self::summary(number)),
         };
         wrap(out, 0, &heading);
-        if let Some(command) = self.command_to_deliver() {
+        if let Some(command) = self.command_after_rotation() {
             wrap(
                 out,
                 0,

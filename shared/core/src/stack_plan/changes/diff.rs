@@ -492,7 +492,7 @@ fn own_items(state: &ResourceState, list_name: &str, desired_items: &[Value]) ->
     let are_outbound_rules =
         facts(state.type_name()).has_traffic_rules() && list_name == direct_calls::EGRESS;
     if are_outbound_rules && items.is_empty() && !desired_items.is_empty() {
-        items.extend(direct_calls::rules_of_new_group());
+        items.extend(direct_calls::default_outbound_rules());
     }
 
     items.extend_from_slice(desired_items);
@@ -517,7 +517,7 @@ fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
 ///
 /// The user asks for that by *accepting* the drift, which notes the changed properties in the record for the next
 /// deploy.
-pub(super) fn is_reverted(record: &Record, state: &ResourceState, name: &str) -> bool {
+pub(super) fn reverts_manual_changes(record: &Record, state: &ResourceState, name: &str) -> bool {
     record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
         && state.changed_by_hand().any(|changed| changed == name)
 }
@@ -545,7 +545,7 @@ pub(crate) fn pointer(key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use crate::provider::ProviderKind;
-    use crate::stack_plan::{PropertyChange, RequiredChange, fixed_identity};
+    use crate::stack_plan::{PropertyChange, RequiredChange, colliding_properties};
 
     use super::*;
 
@@ -791,7 +791,7 @@ mod tests {
         // Somebody has added port 25 by hand, and 443 is a resource.
         assert_eq!(ports(&[80], &live, &[22], true), [22, 443]);
         // The rule of a group without rules goes with the first one.
-        assert_eq!(ports(&[], &direct_calls::rules_of_new_group()[..1], &[22], false), [22]);
+        assert_eq!(ports(&[], &direct_calls::default_outbound_rules()[..1], &[22], false), [22]);
     }
 
     #[test]
@@ -911,8 +911,8 @@ mod tests {
     #[test]
     fn p11_a_fixed_identity_is_seen() {
         let rule = |bus: &str| json!({"Name": "nightly", "EventBusName": bus});
-        assert_eq!(fixed_identity(&schema("AWS::Events::Rule"), &rule("a"), &rule("b")), [""; 0]);
-        assert_eq!(fixed_identity(&schema("AWS::Events::Rule"), &rule("a"), &rule("a")), ["Name"]);
+        assert_eq!(colliding_properties(&schema("AWS::Events::Rule"), &rule("a"), &rule("b")), [""; 0]);
+        assert_eq!(colliding_properties(&schema("AWS::Events::Rule"), &rule("a"), &rule("a")), ["Name"]);
         let table = [
             (
                 "AWS::SQS::Queue",
@@ -925,7 +925,7 @@ mod tests {
             ("AWS::DynamoDB::Table", json!({"TableName": "t"}), json!({"TableName": "t"}), vec!["TableName"]),
         ];
         for (type_name, before, desired, expected) in table {
-            assert_eq!(fixed_identity(&schema(type_name), &before, &desired), expected, "{type_name}");
+            assert_eq!(colliding_properties(&schema(type_name), &before, &desired), expected, "{type_name}");
         }
     }
 

@@ -75,8 +75,10 @@ pub(crate) fn assume_same(before: &Value, desired: &Value, pointers: &[String]) 
 
 /// Formats JSON pointers for a message: `/Environment/Key` becomes `Environment.Key`.
 pub(crate) fn format_pointers(pointers: &[String]) -> String {
-    let names: Vec<String> =
-        pointers.iter().map(|pointer| json::segments(pointer).collect::<Vec<_>>().join(".")).collect();
+    let names: Vec<String> = pointers
+        .iter()
+        .map(|pointer| json::pointer_segments(pointer).collect::<Vec<_>>().join("."))
+        .collect();
     names.join(", ")
 }
 

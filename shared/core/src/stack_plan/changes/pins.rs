@@ -48,7 +48,7 @@ impl Pin {
 pub(crate) struct Pins<'p> {
     pub tree: &'p StackTree<'p>,
     /// The dependencies of all resources, as [`StackTree::dependencies`] returns them.
-    pub needs: &'p IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    pub dependencies: &'p IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     pub record: &'p Record,
 }
 
@@ -61,7 +61,7 @@ impl Pins<'_> {
             return None;
         }
 
-        let capture = Capture::for_snapshot(state, self.needs.get(address)?)?;
+        let capture = Capture::for_snapshot(state, self.dependencies.get(address)?)?;
         let (subject_id, subject) = capture.subject(self.record)?;
         if self.has_other_snapshot(address, state, subject_id, subject) {
             return Some(Pin::SeveralSnapshots);
@@ -82,7 +82,7 @@ impl Pins<'_> {
         subject_id: &ResourceAddress,
         subject: &ResourceState,
     ) -> bool {
-        for (other_address, needs) in self.needs {
+        for (other_address, needs) in self.dependencies {
             let Some((_, other)) = self.tree.resource(other_address) else { continue };
             let is_other_snapshot = other_address != address && other.type_name == state.type_name();
             if !is_other_snapshot || !is_wanted_in(self.tree, other_address) {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::error::{Code, Error, Result};
 use crate::name::ResourceType;
 use crate::provider::ProviderKind;
-use crate::provider::single_resource_stack::{known_name, leaves_nothing_to_delete};
+use crate::provider::single_resource_stack::{fixed_stack_name, leaves_nothing_to_delete};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema, changed, loosely_equal};
 use crate::stack_plan::removal::deletes::{deletion_policy, is_deleting, policy_of};
@@ -98,7 +98,7 @@ impl PropertyChange<'_> {
         }
 
         // EC2 instances may refer to the name of the stack, as with `cfn-signal`.
-        if known_name(&self.schema.type_name, self.desired).is_some() {
+        if fixed_stack_name(&self.schema.type_name, self.desired).is_some() {
             return true;
         }
 
@@ -185,7 +185,7 @@ pub fn check_identity(
     desired: &Value,
     because: &[String],
 ) -> Result<()> {
-    let fixed_properties = fixed_identity(schema, state.properties(), desired);
+    let fixed_properties = colliding_properties(schema, state.properties(), desired);
     if fixed_properties.is_empty() {
         return Ok(());
     }
@@ -213,7 +213,7 @@ pub fn check_identity(
 ///
 /// The list is empty if the new resource gets another name or another parent, or if the type deletes the old resource
 /// first.
-pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+pub(crate) fn colliding_properties(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     if schema.delete_then_create || changes_parent(schema, before, desired) {
         return Vec::new();
     }

@@ -68,7 +68,7 @@ pub(crate) enum CodeChange {
 }
 
 /// Whether a type is that of snapshots, and cdkd can tell when their sources change.
-pub(crate) fn has_sources(type_name: &ResourceType) -> bool {
+pub(crate) fn is_tracked_snapshot(type_name: &ResourceType) -> bool {
     snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType)
     let is_of_sam = hash.len() == SAM_HASH_LENGTH
         && SAM_KINDS.iter().any(|kind| id_without_hash.ends_with(kind))
         && hash.contains(char::is_alphabetic);
-    has_sources(type_name) && (hash.len() >= CDK_HASH_LENGTH || is_of_sam)
+    is_tracked_snapshot(type_name) && (hash.len() >= CDK_HASH_LENGTH || is_of_sam)
 }
 
 /// Returns the ids of the snapshots on record that show an earlier state of their sources. A snapshot without a source
@@ -145,7 +145,7 @@ pub fn published_function<'r>(
 /// digests when publishing it, or if its logical id has a hash. Any other version, such as an adopted one, may be
 /// pinned to earlier code.
 pub fn follows_code(address: &ResourceAddress, state: &ResourceState) -> bool {
-    knows_sources(state) || has_hashed_id(address, state.type_name())
+    has_original_digests(state) || has_hashed_id(address, state.type_name())
 }
 
 /// Returns the state of a snapshot with a fixed word as its source digest, so that the next plan finds it outdated. The
@@ -167,7 +167,7 @@ pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceSta
 ///
 /// A snapshot that cdkd has adopted, or that an earlier version of cdkd has made, starts without a source digest.
 /// `with_missing_digests` later gives it an assumed source digest, and marks that with `UNKNOWN_CODE`.
-pub(crate) fn knows_sources(state: &ResourceState) -> bool {
+pub(crate) fn has_original_digests(state: &ResourceState) -> bool {
     !state.cdkd_metadata().source_digest.is_absent()
         && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN_CODE)
 }

@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::diff::is_reverted;
+use super::diff::reverts_manual_changes;
 use crate::address::ResourceAddress;
 use crate::direct_calls::MARK;
 use crate::error::{Code, Error, Result};
@@ -146,7 +146,7 @@ pub fn keep_tags_of_others(
     let mut foreign_tags = tags_of_others(tags_path, state, &patched_properties, live_tags);
 
     // A revert of drift also removes the tags that were added by hand, but never those of cdkd or AWS.
-    if is_reverted(record, state, top_property) {
+    if reverts_manual_changes(record, state, top_property) {
         foreign_tags.retain(|(key, _)| key.starts_with("cdkd:") || key.starts_with("aws:"));
     }
 

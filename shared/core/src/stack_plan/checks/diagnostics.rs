@@ -10,7 +10,7 @@ use crate::error::{Code, Error};
 use crate::json;
 use crate::name::{Account, PhysicalId, RecordKey, Region, ResourceType};
 use crate::preview::Preview;
-use crate::provider::single_resource_stack::without_attributes;
+use crate::provider::single_resource_stack::without_resource_attributes;
 use crate::resource_types::facts;
 use crate::schema::properties::{Mistake, mistakes};
 use crate::schema::{self, changed};
@@ -56,7 +56,8 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
 /// Returns the mistakes in the desired properties, without those that AWS has accepted in an earlier deploy.
 fn new_mistakes(step: &Step) -> Vec<Mistake> {
     let type_name = &step.type_name;
-    let mut desired_mistakes = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
+    let mut desired_mistakes =
+        mistakes(type_name, &without_resource_attributes(type_name, step.desired.clone()));
 
     if let Some(state) = &step.before
         && state.type_name() == type_name

@@ -14,7 +14,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{RecordKey, ResourceType};
 use crate::next_command::NextCommand;
 use crate::provider::schema_of;
-use crate::provider::single_resource_stack::{is_made_by_cloudformation, is_needed, known_name};
+use crate::provider::single_resource_stack::{fixed_stack_name, is_made_by_cloudformation, is_needed};
 use crate::resource_types::facts;
 use crate::schema::properties::{Mistake, mistakes};
 use crate::schema::{self, TypeSchema};
@@ -53,7 +53,7 @@ pub fn check_types(
     Error::all(errors)?;
 
     // The registry is only asked about types that are neither in cdkd's table of schemas nor custom.
-    first_use_by_type.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
+    first_use_by_type.retain(|type_name, _| !schema::is_in_table(type_name) && !schema::is_custom(type_name));
     Ok(first_use_by_type)
 }
 
@@ -151,7 +151,11 @@ fn secret_in_name(schema: &TypeSchema, property: &str) -> Error {
 ///
 /// `is_unadopted` says that an adoption leaves the resource in its CloudFormation stack. A resource of the second kind
 /// then belongs to the first.
-pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_unadopted: bool) -> Result<()> {
+pub(crate) fn check_without_cloud_control(
+    type_name: &ResourceType,
+    desired: &Node,
+    is_unadopted: bool,
+) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
 
     // Only CloudFormation acts on resource attributes such as `CreationPolicy`. cdkd copies them into the properties of
@@ -237,7 +241,7 @@ pub(crate) fn location(key: &RecordKey, logical_id: &str) -> TemplateLocation {
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType`.
-pub(crate) fn check_missing_stack(
+pub(crate) fn check_single_resource_stack(
     key: &RecordKey,
     address: &ResourceAddress,
     state: &ResourceState,
@@ -247,9 +251,9 @@ pub(crate) fn check_missing_stack(
     let type_name = state.type_name();
     let single_resource_stack = state.stack();
 
-    // `known_name` is the stack name that instances use, as in `cfn-signal`. Under another name, their signals would get lost.
+    // `fixed_stack_name` is the stack name that instances use, as in `cfn-signal`. Under another name, their signals would get lost.
     let has_expected_name =
-        known_name(type_name, desired).is_none_or(|expected| single_resource_stack == Some(expected));
+        fixed_stack_name(type_name, desired).is_none_or(|expected| single_resource_stack == Some(expected));
     let has_suitable_stack = single_resource_stack.is_some() && has_expected_name;
 
     // `is_needed` says whether the type or the attributes call for a single-resource stack.

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::compare::{Difference, Differences, changed_properties, compare, deployed, is_nothing};
 use super::shown::{HIDDEN, is_harmless, shown};
 use crate::json::{items_or_single, strings};
-use crate::provider::single_resource_stack::without_attributes;
+use crate::provider::single_resource_stack::without_resource_attributes;
 use crate::resource_types::{facts, removed_by_import};
 use crate::schema::{PropertyPath, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
@@ -134,9 +134,9 @@ impl<'a> LiveModel<'a> {
     /// Returns the recorded properties, with live values where they differ.
     pub fn properties(&self) -> LiveProperties {
         let type_name = self.state.type_name();
-        let recorded = without_attributes(type_name, self.state.properties().clone());
-        let comparison =
-            self.compare_leniently(&without_attributes(type_name, deployed(self.state)), &self.model);
+        let recorded = without_resource_attributes(type_name, self.state.properties().clone());
+        let comparison = self
+            .compare_leniently(&without_resource_attributes(type_name, deployed(self.state)), &self.model);
 
         // The template has to match AWS, so differences that are no drift count too.
         let all_differences = [comparison.deployed, comparison.others].concat();

@@ -105,7 +105,7 @@ pub fn readable_resources(
         };
 
     // Resource attributes such as `CreationPolicy` are recorded among the properties, but AWS does not return them.
-    let mut properties = single_resource_stack::without_attributes(type_name, deployed(state));
+    let mut properties = single_resource_stack::without_resource_attributes(type_name, deployed(state));
 
     // A policy on several roles is read as one resource for each role.
     if let Some(parts) = schema::expand(type_name, &properties) {

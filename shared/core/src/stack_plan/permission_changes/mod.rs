@@ -19,7 +19,7 @@ pub use self::permission::{PermissionChange, WidenedPermission};
 use self::resource::{Models, is_policy};
 pub use self::statements::StatementChange;
 pub(crate) use self::statements::changed_statements;
-use self::statements::{has_denials, list};
+use self::statements::{has_denials, list_items};
 use super::{Operation, Plan, Step};
 use crate::address::ResourceAddress;
 use crate::name::{PhysicalId, ResourceType};
@@ -29,7 +29,7 @@ use crate::state::Record;
 
 /// Returns each permission that the plan widens.
 ///
-/// `denying` has the result of [`denying()`]. It tells whether an identity loses a `Deny` when it loses a managed
+/// `ids_with_denials` has the result of the function of that name. It tells whether an identity loses a `Deny` when it loses a managed
 /// policy or leaves a group.
 ///
 /// A value may still change during the deploy, such as the response of a custom resource that a policy uses. `at_worst`
@@ -96,7 +96,7 @@ fn policy_steps(plan: &Plan, operation: Operation) -> impl Iterator<Item = &Step
 /// Returns the ARNs of the managed policies that are attached to the identities which the plan deletes.
 fn managed_policies_of_deleted_holders(plan: &Plan) -> Vec<&Value> {
     let holders = removed_holders(plan, Operation::Delete).filter_map(|step| step.before.as_ref());
-    holders.flat_map(|holder| list(&holder.properties()["ManagedPolicyArns"])).collect()
+    holders.flat_map(|holder| list_items(&holder.properties()["ManagedPolicyArns"])).collect()
 }
 
 /// Whether a managed policy is deleted together with an identity that lists it in `ManagedPolicyArns`. The caller skips
@@ -135,7 +135,7 @@ fn can_be_holder(type_name: &ResourceType) -> bool {
 }
 
 /// Returns the physical ids of the resources on record that deny something, and the names of the groups that have such a policy.
-pub(crate) fn denying(record: &Record) -> impl Iterator<Item = String> {
+pub(crate) fn ids_with_denials(record: &Record) -> impl Iterator<Item = String> {
     let mut names = Vec::new();
     for (_, state) in record.resource_states() {
         if !has_denials(state.properties()) {
@@ -143,7 +143,7 @@ pub(crate) fn denying(record: &Record) -> impl Iterator<Item = String> {
         }
 
         if is_policy(state.type_name()) {
-            let groups = list(&state.properties()["Groups"]);
+            let groups = list_items(&state.properties()["Groups"]);
             names.extend(groups.into_iter().filter_map(Value::as_str));
         }
         names.push(state.id().as_str());

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::statements::{
-    denies, list, property_names, property_names_of_either, statements_in, uncovered_part,
+    denies, list_items, property_names, property_names_of_either, statements_in, uncovered_part,
 };
 use super::{Others, PermissionChange, WidenedPermission};
 use crate::address::ResourceAddress;
@@ -192,7 +192,7 @@ impl<'v> Models<'v> {
             }
 
             let is_identity = IDENTITY_PROPERTIES.contains(&property);
-            holders.extend(list(&model[property]).into_iter().map(|name| Holder { is_identity, name }));
+            holders.extend(list_items(&model[property]).into_iter().map(|name| Holder { is_identity, name }));
         }
         holders
     }
@@ -453,8 +453,8 @@ fn is_still_to_be_created(role: &Value, new_roles: &[&str]) -> bool {
 
 /// Returns the items of one list that another one lacks.
 fn only_in<'v>(first_list: &'v Value, other: &Value) -> Vec<&'v Value> {
-    let other_items = list(other);
-    list(first_list)
+    let other_items = list_items(other);
+    list_items(first_list)
         .into_iter()
         .filter(|item| !other_items.iter().any(|other| strictly_equal(other, item)))
         .collect()
@@ -462,8 +462,8 @@ fn only_in<'v>(first_list: &'v Value, other: &Value) -> Vec<&'v Value> {
 
 /// Whether `new` is the statement `old` again, except that it may name resources that do not exist yet.
 fn is_same_but_for_new_resources(old: &Value, new: &Value) -> bool {
-    let old_resources = list(&old["Resource"]);
-    let new_resources = list(&new["Resource"]);
+    let old_resources = list_items(&old["Resource"]);
+    let new_resources = list_items(&new["Resource"]);
     if old_resources.len() != new_resources.len() {
         return false;
     }
@@ -480,10 +480,10 @@ fn is_same_but_for_new_resources(old: &Value, new: &Value) -> bool {
 
 /// Returns the new rules of a security group. Another description does not make a rule new.
 fn added_rules<'v>(change: PermissionChange, before: &Value, after: &Value) -> Vec<Widening<'v>> {
-    let old_rules: Vec<Value> = list(before).into_iter().map(without_description).collect();
+    let old_rules: Vec<Value> = list_items(before).into_iter().map(without_description).collect();
 
     let mut widenings = Vec::new();
-    for rule in list(after) {
+    for rule in list_items(after) {
         let comparable_rule = without_description(rule);
         let existed = old_rules.iter().any(|old_rule| strictly_equal(old_rule, &comparable_rule));
         if !existed && !matches_no_traffic(rule) {

@@ -31,7 +31,7 @@ pub(super) fn statements_in(model: &Value, property: &str) -> Vec<Value> {
 /// be an object or its JSON as text.
 fn collect_statements(key: &str, value: &Value, statements: &mut Vec<Value>) {
     if key == "Statement" {
-        statements.extend(list(value).into_iter().filter(|item| is_iam_statement(item)).cloned());
+        statements.extend(list_items(value).into_iter().filter(|item| is_iam_statement(item)).cloned());
         return;
     }
 
@@ -190,7 +190,7 @@ fn items(statement: &Value, field: &str) -> Vec<Value> {
         Value::Object(kinds) => {
             let mut principals = Vec::new();
             for (kind, names) in kinds {
-                principals.extend(list(names).into_iter().map(|name| json!([kind, name])));
+                principals.extend(list_items(names).into_iter().map(|name| json!([kind, name])));
             }
             principals
         }
@@ -200,7 +200,7 @@ fn items(statement: &Value, field: &str) -> Vec<Value> {
 }
 
 /// Returns the items of a list. Policies may have a single item in place of a list.
-pub(super) fn list(value: &Value) -> Vec<&Value> {
+pub(super) fn list_items(value: &Value) -> Vec<&Value> {
     match value {
         Value::Null => Vec::new(),
         Value::Array(items) => items.iter().collect(),

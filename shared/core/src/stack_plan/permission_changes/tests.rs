@@ -193,7 +193,7 @@ proptest! {
             let names_it = |permission: &WidenedPermission| {
                 let statement = permission.new_part();
                 let lists = [&json!(permission.who), &statement["Action"], &statement["Resource"]];
-                lists.iter().zip(triple).all(|(all, name)| list(all).contains(&&json!(name)))
+                lists.iter().zip(triple).all(|(all, name)| list_items(all).contains(&&json!(name)))
             };
             prop_assert!(shown.iter().any(names_it), "{:?} {:?}", triple, shown);
         }

@@ -22,7 +22,7 @@ pub(crate) fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
 
 /// Skips the handler of each companion that would remove the data of a resource that stays in AWS. This looks only at
 /// the `deletes`. `spare_kept_targets` needs the whole plan, and covers the handlers that delete the target itself.
-pub(crate) fn spare_what_stays(deletes: &mut [Step]) {
+pub(crate) fn spare_data_of_surviving_targets(deletes: &mut [Step]) {
     let spared: Vec<bool> = deletes.iter().map(|step| would_empty_surviving_target(step, deletes)).collect();
     skip_handlers(deletes, &spared);
 }

@@ -12,7 +12,7 @@ use super::companions;
 use super::leftovers::needs_consent;
 use super::losses::has_data_volume;
 use crate::address::{ResourceAddress, StackPath};
-use crate::assembly::templates::forget::forgotten;
+use crate::assembly::templates::forget::forgotten_ids;
 use crate::direct_calls::deletes::supports_final_snapshot;
 use crate::error::Result;
 use crate::graph::reachable;
@@ -20,7 +20,7 @@ use crate::name::{LogicalId, RecordKey, ResourceType};
 use crate::provider::{Subject, choose, schema_of};
 use crate::resource_types::facts;
 use crate::schema;
-use crate::stack_plan::checks::validation::{check_missing_stack, location};
+use crate::stack_plan::checks::validation::{check_single_resource_stack, location};
 use crate::stack_plan::nested::ReplacedResources;
 use crate::stack_plan::{Operation, Phase, Plan, Step, dependencies_first, is_wanted_in, nested, weights};
 use crate::state::{Record, ResourceState};
@@ -39,7 +39,8 @@ pub fn deletes(
 /// Like [`deletes`], for what the templates do not have any more. A template can list logical ids in its `Metadata` as *forgotten*.
 /// These resources leave the record, and stay in AWS.
 pub(crate) fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
-    let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
+    let listed: Vec<LogicalId> =
+        tree.stacks().flat_map(|(_, stack)| forgotten_ids(&stack.template)).collect();
     let retained = Retained { listed: &listed, all: false };
     deletes_except(&tree.stack(&StackPath::ROOT)?.key, record, |id| is_wanted_in(tree, id), &retained)
 }
@@ -117,7 +118,7 @@ pub(crate) fn deletes_except(
         });
     }
 
-    companions::spare_what_stays(&mut steps);
+    companions::spare_data_of_surviving_targets(&mut steps);
     Ok(steps)
 }
 
@@ -239,7 +240,7 @@ fn clean_up_step(
     // A delete has no desired properties.
     let properties = &Value::Null;
     schema_of(type_name)
-        .and_then(|_| check_missing_stack(key, address, state, operation, properties))
+        .and_then(|_| check_single_resource_stack(key, address, state, operation, properties))
         .map_err(|error| error.location(&location(key, address)))?;
     let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
 

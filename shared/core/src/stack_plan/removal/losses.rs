@@ -125,7 +125,7 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
 /// Whether a step is an update for which only AWS can tell if it needs a replacement, as for some changes of a
 /// database. The deploy can try such an update with `Step::refuses_replacement`, so that it fails instead of replacing
 /// the resource.
-pub(crate) fn is_left_to_aws(step: &Step) -> bool {
+pub(crate) fn aws_decides_replacement(step: &Step) -> bool {
     let Some(before) = step.before.as_ref() else {
         return false;
     };

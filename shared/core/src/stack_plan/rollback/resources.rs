@@ -281,7 +281,7 @@ impl RollbackResources {
 
         // A custom resource must not empty a bucket that now stays.
         if !warnings.is_empty() {
-            companions::spare_what_stays(steps);
+            companions::spare_data_of_surviving_targets(steps);
         }
         warnings
     }

@@ -57,7 +57,7 @@ pub struct RetainedInAws {
 
 impl RetainedInAws {
     /// Whether `to_reuse` already has an entry for `address`, or has the physical resource of `state` under any address.
-    pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+    pub fn already_reuses(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         self.to_reuse.iter().any(|(id, reused)| id == address || reused.has_same_id(state))
     }
 }

@@ -32,7 +32,7 @@ pub enum RollbackStep {
 }
 
 impl RollbackStep {
-    pub fn logical_id(&self) -> &ResourceAddress {
+    pub fn address(&self) -> &ResourceAddress {
         match self {
             RollbackStep::Delete { address, .. }
             | RollbackStep::Restore { address, .. }
@@ -44,7 +44,7 @@ impl RollbackStep {
 }
 
 /// Returns a step for each of `resources` that the run has changed. `before` is the record from before the run, and
-/// `now` is the current one. [`needs`] says which steps each step waits for.
+/// `now` is the current one. [`awaited_steps_by_address`] says which steps each step waits for.
 pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec<RollbackStep> {
     let outdated = outdated_responses(before, now);
 
@@ -170,7 +170,7 @@ fn has_failed_in_this_run(before: &ResourceState, now: &ResourceState) -> bool {
 ///
 /// The order follows the dependencies from before the run, also through unchanged resources. For example, a function
 /// uses an unchanged role, which uses a queue. The function is then restored after the queue.
-pub fn needs(
+pub fn awaited_steps_by_address(
     steps: &[RollbackStep],
     before: &Record,
     now: &Record,
@@ -179,7 +179,7 @@ pub fn needs(
     let restored_addresses: Vec<&ResourceAddress> = steps
         .iter()
         .filter(|step| !matches!(step, RollbackStep::Delete { .. }))
-        .map(RollbackStep::logical_id)
+        .map(RollbackStep::address)
         .collect();
 
     // The dependencies of each of these addresses, at any depth and including the address itself.
@@ -191,7 +191,7 @@ pub fn needs(
     }
 
     let mut needs = IndexMap::new();
-    for address in steps.iter().map(RollbackStep::logical_id) {
+    for address in steps.iter().map(RollbackStep::address) {
         needs.insert(address.clone(), awaited_steps(address, &all_dependencies));
     }
     needs
@@ -241,7 +241,7 @@ fn awaited_steps(
 
 /// Returns the pending delete for a resource, such as the old resource of a replacement. A rollback builds an equal
 /// value to remove that pending delete from the record.
-pub fn pending(address: &ResourceAddress, state: &ResourceState) -> PendingDelete {
+pub fn pending_delete_of(address: &ResourceAddress, state: &ResourceState) -> PendingDelete {
     PendingDelete::new(address, state.clone())
 }
 
@@ -330,6 +330,6 @@ mod tests {
 
         let steps = rollback_steps(&before, &now, &before.addresses().cloned().collect::<Vec<_>>());
         let expected = json!({ "Policy": [], "Hook": ["Policy"], "Hen": ["Policy"], "Egg": ["Policy"] });
-        assert_eq!(json!(needs(&steps, &before, &now)), expected);
+        assert_eq!(json!(awaited_steps_by_address(&steps, &before, &now)), expected);
     }
 }

@@ -255,7 +255,7 @@ fn p11_a_fixed_name_is_free_under_another_parent() {
         ("AWS::EKS::Cluster", "Name", "RoleArn", false),
     ] {
         let [before, desired] = ["a", "b"].map(|value| json!({name: "web", changed: value}));
-        let fixed = fixed_identity(&crate::schema::lookup(type_name).unwrap(), &before, &desired);
+        let fixed = colliding_properties(&crate::schema::lookup(type_name).unwrap(), &before, &desired);
         assert_eq!(fixed.is_empty(), is_free, "{type_name} {changed}");
     }
 }

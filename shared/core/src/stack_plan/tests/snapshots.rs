@@ -1,7 +1,7 @@
 //! Plans of versions and API deployments whose sources change.
 
 use super::*;
-use crate::stack_plan::changes::snapshots::{Capture, has_hashed_id, knows_sources, outdated};
+use crate::stack_plan::changes::snapshots::{Capture, has_hashed_id, has_original_digests, outdated};
 use crate::state::ResourceLocation;
 
 const FUNCTION: &str = "AWS::Lambda::Function";
@@ -90,7 +90,7 @@ fn p36_an_adopted_version_changes_only_with_its_function() {
         assert!(outcome(&case, id).contains(expected), "{id}: {}", outcome(&case, id));
         die_after_update(&mut case, id);
         assert!(outcome(&case, id).contains(expected), "after a death: {id}: {}", outcome(&case, id));
-        assert!(!knows_sources(&case.record.resource(id).unwrap()));
+        assert!(!has_original_digests(&case.record.resource(id).unwrap()));
     }
 }
 

@@ -54,7 +54,7 @@ impl Exposure {
 
     /// Whether a resource is exposed. A resource that has moved here from another stack always counts as exposed,
     /// because consumers may still use it through the exports of its former stack.
-    pub fn covers(&self, state: &ResourceState) -> bool {
+    pub fn is_exposed(&self, state: &ResourceState) -> bool {
         if self.is_unknown {
             return true;
         }
@@ -70,7 +70,7 @@ impl Exposure {
     pub fn mark<'s>(&self, steps: impl IntoIterator<Item = &'s mut Step>) {
         for step in steps {
             let may_delete = certainly_deletes(step) || possibly_deletes(step);
-            step.is_exposed = may_delete && step.before.as_ref().is_some_and(|state| self.covers(state));
+            step.is_exposed = may_delete && step.before.as_ref().is_some_and(|state| self.is_exposed(state));
         }
     }
 

@@ -21,7 +21,7 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
-use super::recorded::{attribute, can_be_read, pending, reference};
+use super::recorded::{attribute, can_read_missing_attribute, reference, unknown_until_deployed};
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::name::{ExportName, ResourceType};
@@ -189,9 +189,9 @@ impl<'a> PlannedResources<'a> {
         if recorded_value.is_err() {
             let may_be_added =
                 planned_change != PlannedChange::Stays && may_come_with_update(address, state, name);
-            if may_be_added || can_be_read(state, name) {
+            if may_be_added || can_read_missing_attribute(state, name) {
                 self.track_use(ChangeLikelihood::OnUpdate);
-                return Ok(pending(address, Some(name)));
+                return Ok(unknown_until_deployed(address, Some(name)));
             }
         }
 
@@ -202,7 +202,7 @@ impl<'a> PlannedResources<'a> {
             Some(AttributePrediction::Stays) | None => (recorded_value, None),
         };
         if self.track_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
-            return Ok(pending(address, Some(name)));
+            return Ok(unknown_until_deployed(address, Some(name)));
         }
         expected_value
     }
@@ -240,15 +240,15 @@ impl Resources for PlannedResources<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         let planned_change = self.planned_change(address);
         let Some(state) = self.record.view(address) else {
-            return self.former_reference(address).unwrap_or_else(|| pending(address, None));
+            return self.former_reference(address).unwrap_or_else(|| unknown_until_deployed(address, None));
         };
         if planned_change == PlannedChange::New {
-            return pending(address, None);
+            return unknown_until_deployed(address, None);
         }
 
         let likelihood_in_place = self.likelihood_of_new_reference(address, state.type_name());
         if self.track_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
-            return pending(address, None);
+            return unknown_until_deployed(address, None);
         }
         reference(state)
     }
@@ -261,7 +261,7 @@ impl Resources for PlannedResources<'_> {
         }
 
         let known_value = self.attribute_from_properties(address, name);
-        Ok(known_value.unwrap_or_else(|| pending(address, Some(name))))
+        Ok(known_value.unwrap_or_else(|| unknown_until_deployed(address, Some(name))))
     }
 }
 

@@ -11,7 +11,7 @@ use std::cell::RefCell;
 
 use serde_json::{Value, json};
 
-use super::recorded::pending;
+use super::recorded::unknown_until_deployed;
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
 use crate::name::ExportName;
@@ -76,7 +76,7 @@ pub(crate) struct Tracer<'d> {
 
 impl Tracer<'_> {
     /// Returns the provenance of each export of the stack at `path`, by the name of the export.
-    pub fn origins(self, path: &StackPath, outputs: &OutputEntries) -> Provenances {
+    pub fn export_provenances(self, path: &StackPath, outputs: &OutputEntries) -> Provenances {
         let mut origins = Provenances::new();
 
         for (name, entry) in outputs.entries.iter().filter(|(_, entry)| entry.is_export) {
@@ -199,7 +199,7 @@ impl Watcher<'_> {
     /// Adds a value to `used` and returns it, or returns an unknown value if its source is hidden.
     fn collect_or_hide(&self, source: ValueOrigin, value: Node) -> Node {
         if self.hidden == Some(&source) {
-            return pending(ResourceAddress::detached(), None);
+            return unknown_until_deployed(ResourceAddress::detached(), None);
         }
         let used = UsedValue { source, value: value.preview() };
         let mut used_so_far = self.used.borrow_mut();

@@ -24,14 +24,14 @@ impl Resources for Recorded<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         match self.0.view(address) {
             Some(state) => reference(state),
-            None => pending(address, None),
+            None => unknown_until_deployed(address, None),
         }
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         match self.0.view(address) {
             Some(state) => attribute(address, state, name),
-            None => Ok(pending(address, Some(name))),
+            None => Ok(unknown_until_deployed(address, Some(name))),
         }
     }
 }
@@ -45,12 +45,14 @@ impl Resources for RecordedSoFar<'_> {
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
-        Ok(Recorded(self.0).attribute(address, name).unwrap_or_else(|_| pending(address, Some(name))))
+        Ok(Recorded(self.0)
+            .attribute(address, name)
+            .unwrap_or_else(|_| unknown_until_deployed(address, Some(name))))
     }
 }
 
 /// Returns the unknown value that stands for a `Ref` or an attribute until its resource is deployed.
-pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Node {
+pub(crate) fn unknown_until_deployed(address: &ResourceAddress, attribute: Option<&str>) -> Node {
     Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
@@ -143,7 +145,7 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
 
     if state.is_unfinished() {
         // The resource is still being created, and AWS does not return this attribute yet.
-        return Ok(pending(address, Some(name)));
+        return Ok(unknown_until_deployed(address, Some(name)));
     }
 
     Err(missing_attribute(address, state, name))
@@ -217,7 +219,7 @@ fn has_only_used_attributes(state: &ResourceState) -> bool {
 /// - The command line tool does not record all attributes.
 /// - Another resource adds the attribute later. That is the case for `Ipv6CidrBlocks` of a VPC
 ///   (`ATTRIBUTE_ADDED_AFTER_CREATE`).
-pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
+pub(crate) fn can_read_missing_attribute(state: &ResourceState, name: &str) -> bool {
     let is_in_cloudformation = state.stack().is_some();
     if is_in_cloudformation || state.is_unfinished() {
         return false;
@@ -240,7 +242,11 @@ pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
 
 /// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its resource.
 pub(crate) fn readable_missing_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
-    error.each().iter().filter_map(|single_error| readable_missing_attribute(record, single_error)).collect()
+    error
+        .single_errors()
+        .iter()
+        .filter_map(|single_error| readable_missing_attribute(record, single_error))
+        .collect()
 }
 
 fn readable_missing_attribute(record: &Record, error: &Error) -> Option<(ResourceAddress, String)> {
@@ -251,7 +257,7 @@ fn readable_missing_attribute(record: &Record, error: &Error) -> Option<(Resourc
     let name = error.details().get("attribute")?.as_str()?;
 
     let state = record.view(address)?;
-    if !can_be_read(state, name) {
+    if !can_read_missing_attribute(state, name) {
         return None;
     }
     Some((address.into(), name.to_owned()))
@@ -300,7 +306,7 @@ fn secret_to_node(secret: Secret) -> Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::provider::{identifiers, located};
+    use crate::provider::{identifiers, with_account_and_region};
     use crate::secrets::placeholders::SecretPlaceholders;
     use serde_json::json;
 
@@ -374,10 +380,10 @@ mod tests {
         let mut state = parameter.clone();
         let node = Node::Map([("Value".to_owned(), Node::text(TOKEN))].into_iter().collect());
         let (marked, placeholders) = SecretPlaceholders::substitute(&node).unwrap();
-        state.set_marked(&marked, &placeholders);
+        state.set_properties_from_placeholders(&marked, &placeholders);
         assert_eq!((state.properties(), state.parsed_properties()), (&json!({ "Value": TOKEN }), node));
         assert_eq!(attribute(&"P".into(), &state, "Value").unwrap(), Node::text(TOKEN));
-        state.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
+        state.set_properties_from_placeholders(&json!({"Value": "plain"}), &SecretPlaceholders::default());
         assert_eq!(state.cdkd_metadata().texts, None);
     }
 
@@ -449,7 +455,11 @@ mod tests {
             let mut state = ResourceState::new(type_name, id);
             state.set_properties(properties);
             let identifier = identifiers(&state).remove(0).1;
-            located(&identifier, &"123456789012".parse().unwrap(), &"eu-west-1".parse().unwrap())
+            with_account_and_region(
+                &identifier,
+                &"123456789012".parse().unwrap(),
+                &"eu-west-1".parse().unwrap(),
+            )
         };
         let rule = json!({"GroupId": "sg-1", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443, "CidrIp": "10.0.0.0/8"});
         assert_eq!(

@@ -27,7 +27,7 @@ pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
         )
         .or_else(|| change_of_owner(plans)),
         Approval::Destructive => {
-            reason_naming("it may remove or replace", resources_where(plans, ResourceView::removes))
+            reason_naming("it may remove or replace", resources_where(plans, ResourceView::may_remove))
                 .or_else(|| change_of_owner(plans))
         }
     }

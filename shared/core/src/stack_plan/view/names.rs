@@ -19,7 +19,7 @@ use crate::address::ResourceAddress;
 use crate::assembly::manifests::automatic_output;
 use crate::name::RecordKey;
 use crate::preview::{Preview, unknowns};
-use crate::references::imported::later_value;
+use crate::references::imported::reason_why_unknown;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::state::{Record, ResourceState};
@@ -198,7 +198,7 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
 /// the value is known after the deploy of `Data`. It gets the text from the view of `Data`, which names the bucket.
 pub(crate) fn fill_in_planned_imports(views: &mut [StackView]) {
     // This map has the planned outputs of the stacks that the loop has passed. Each key is the reason that a consumer
-    // shows for the unknown import, such as "known after the deploy of {stack} as {name}". `later_value` builds that
+    // shows for the unknown import, such as "known after the deploy of {stack} as {name}". `reason_why_unknown` builds that
     // text for both sides.
     let mut planned_outputs = BTreeMap::<String, String>::new();
     for view in views {
@@ -224,7 +224,7 @@ fn add_planned_outputs(view: &StackView, planned_outputs: &mut BTreeMap<String, 
     for output in view.published() {
         let (path, name) = ResourceAddress::borrowed(&output.name).parts();
         if let Some(Value::String(value)) = &output.after {
-            planned_outputs.insert(later_value(&path.record_key(&root), &name), value.clone());
+            planned_outputs.insert(reason_why_unknown(&path.record_key(&root), &name), value.clone());
         }
     }
 }
@@ -280,7 +280,7 @@ mod tests {
         }));
         add_construct_paths(&mut data, &context("Files8E6940B8", "Dev/Data/Files"));
         let imported =
-            format!("({})/*", later_value(&RecordKey::parse("Data", "eu-west-1").unwrap(), export));
+            format!("({})/*", reason_why_unknown(&RecordKey::parse("Data", "eu-west-1").unwrap(), export));
         let what = json!({ "Action": "s3:*", "Resource": imported });
         let mut api: StackView = from_json(
             &json!({ "rights": [{ "id": "Policy", "change": "allow", "who": ["api-role-1"], "what": what }] }),

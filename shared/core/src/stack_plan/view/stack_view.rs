@@ -387,7 +387,7 @@ impl ResourceView {
     }
 
     /// Whether the step deletes, retains or replaces the resource, or may replace it.
-    pub fn removes(&self) -> bool {
+    pub fn may_remove(&self) -> bool {
         self.may_replace
             || matches!(
                 self.operation.get(),

@@ -12,7 +12,7 @@ const CONTEXT_CHARS: usize = 18;
 const MAX_DIFFED_WORDS: usize = 20_000;
 
 /// Writes a value as JSON. An unknown value, which is a reason in parentheses such as `(known after …)`, gets no quotes.
-pub(crate) fn written(value: &Value) -> String {
+pub(crate) fn json_for_people(value: &Value) -> String {
     match value {
         Value::String(text) if text.starts_with('(') && text.ends_with(')') => text.clone(),
         other => other.to_string(),

@@ -17,7 +17,9 @@ use crate::name::{LogicalId, ResourceType};
 use crate::schema;
 use crate::secrets::reference;
 use crate::state::tree::NESTED;
-use crate::template::cloudformation_only::{APPLICATION, is_supported, is_supported_macro, missing_macro};
+use crate::template::cloudformation_only::{
+    APPLICATION, is_policy_part_supported, is_supported_macro, missing_macro,
+};
 use crate::template::evaluate::collect_evaluation_errors;
 use crate::template::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
 use crate::template::sections::outputs::evaluate_output;
@@ -51,7 +53,7 @@ pub fn check(
     // Nobody answers the look-ups of properties and outputs here. They are made when the plan evaluates them.
     let lookups = Lookups::default();
     let scope = Scope {
-        resources: &UndeployedResources { template },
+        resources: &AttributeCheckingResources { template },
         imports: &UnknownImports,
         ..Scope::before_deploy(template, bound, conditions, pseudo, &lookups)
     };
@@ -208,7 +210,7 @@ fn check_policies(resource: &Resource, here: &Path<'_>) -> Vec<Error> {
     for (attribute, policy) in policies {
         let Some(parts) = policy.as_object() else { continue };
         for part in parts.keys() {
-            if is_supported(resource, attribute, part) {
+            if is_policy_part_supported(resource, attribute, part) {
                 continue;
             }
             let message = format!(
@@ -288,26 +290,26 @@ pub(crate) struct UnknownResources;
 
 impl Resources for UnknownResources {
     fn reference(&self, address: &ResourceAddress) -> Node {
-        pending(address, None)
+        unknown_until_created(address, None)
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
-        Ok(pending(address, Some(name)))
+        Ok(unknown_until_created(address, Some(name)))
     }
 }
 
 /// Returns the id or an attribute of a resource that does not exist yet.
-pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Node {
+pub(crate) fn unknown_until_created(address: &ResourceAddress, attribute: Option<&str>) -> Node {
     Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
 /// Gives the same unknown values as `UnknownResources`, but refuses an attribute that the resource's type does not
 /// have.
-struct UndeployedResources<'t> {
+struct AttributeCheckingResources<'t> {
     template: &'t Template,
 }
 
-impl Resources for UndeployedResources<'_> {
+impl Resources for AttributeCheckingResources<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         UnknownResources.reference(address)
     }
@@ -464,7 +466,7 @@ mod tests {
     /// Checks a template, and returns the code, the path and the message of its error.
     fn refused(document: Value) -> Option<(String, String, String)> {
         let error = Stack::new(document).check().err()?;
-        let path = error.where_().map(|location| location.path.join(".")).unwrap_or_default();
+        let path = error.template_location().map(|location| location.path.join(".")).unwrap_or_default();
         Some((error.code().name().to_owned(), path, error.message().to_owned()))
     }
 
@@ -598,14 +600,14 @@ mod tests {
             check(&template, &BoundParameters::default(), &IndexMap::new(), &pseudo(), &Lookups::default())
                 .unwrap_err();
         assert_eq!(error.code(), Code::UnsupportedIntrinsic);
-        assert_eq!(error.where_().unwrap().path.join("."), "Mappings.M.a.b.0");
+        assert_eq!(error.template_location().unwrap().path.join("."), "Mappings.M.a.b.0");
         let template = crate::template::testing::template(
             json!({"Conditions": {"C": {"Fn::Equals": ["{{resolve:ssm:/x}}", "a"]}}}),
         );
         let error =
             crate::template::conditions(&template, &BoundParameters::default(), &pseudo()).unwrap_err();
         assert_eq!(error.code(), Code::UnsupportedIntrinsic);
-        assert_eq!(error.where_().unwrap().path.join("."), "Conditions.C.Fn::Equals.0");
+        assert_eq!(error.template_location().unwrap().path.join("."), "Conditions.C.Fn::Equals.0");
         for (default, ok) in
             [("{{resolve:ssm:/x}}", true), ("{{resolve:secretsmanager:x:SecretBinary}}", false)]
         {
@@ -676,7 +678,7 @@ mod tests {
             assert_eq!(error.code(), Code::InvalidTemplate);
             assert!(
                 error
-                    .where_()
+                    .template_location()
                     .unwrap()
                     .path
                     .starts_with(&["Outputs", "O", "Export", "Name"].map(String::from))

@@ -11,7 +11,7 @@ use crate::state::tree::NESTED;
 use crate::template::cloudformation_only::{APPLICATION, TRANSFORM, needed_macro};
 
 /// Returns the name of the macro that a resource needs, among those that its template declares.
-pub(crate) fn needed_by<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
+pub(crate) fn declared_macro_for<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
     let type_name = resource["Type"].as_str()?;
     let (_, prefix) = needed_macro(&type_name.into(), &resource["Properties"])?;
     let mut declared = items_or_single(&template[TRANSFORM]).iter().filter_map(Value::as_str);
@@ -38,7 +38,7 @@ pub(crate) fn is_made_for(owner: &str, logical_id: &str, resource: &Value) -> bo
 /// the macros have made for those resources are removed.
 pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
     for (owner, resource) in written["Resources"].as_object().into_iter().flatten() {
-        let Some(name) = needed_by(resource, written) else { continue };
+        let Some(name) = declared_macro_for(resource, written) else { continue };
         declare(&mut processed, name);
         let Some(resources) = processed["Resources"].as_object_mut() else { continue };
         resources.retain(|id, processed_resource| {

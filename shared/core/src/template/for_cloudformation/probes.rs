@@ -79,15 +79,15 @@ pub fn listed(template: &Value) -> Vec<Probe> {
 }
 
 /// Whether an output is a probe of an earlier version of cdkd.
-pub fn is_probe(output: &str) -> bool {
+pub fn is_probe_output(output: &str) -> bool {
     output.starts_with(OUTPUT_PREFIX)
 }
 
 /// Returns a template with further probes. If the template has no secret yet, it gets one called `new_name`.
-pub fn with(template: &Value, probes: &[Probe], new_name: &str) -> Value {
+pub fn with_probes(template: &Value, probes: &[Probe], new_name: &str) -> Value {
     let all_probes = [&listed(template), probes].concat();
 
-    let mut extended = without(template);
+    let mut extended = without_probes(template);
     extended["Resources"][SECRET_LOGICAL_ID] = secret(&all_probes, secret_name(template).unwrap_or(new_name));
     extended
 }
@@ -107,7 +107,7 @@ pub(crate) fn secret(probes: &[Probe], name: &str) -> Value {
 }
 
 /// Returns a template without probes, also without those of earlier versions.
-pub(super) fn without(template: &Value) -> Value {
+pub(super) fn without_probes(template: &Value) -> Value {
     let mut template = template.clone();
     if let Some(resources) = template.get_mut("Resources").and_then(Value::as_object_mut) {
         resources.shift_remove(SECRET_LOGICAL_ID);
@@ -119,7 +119,7 @@ pub(super) fn without(template: &Value) -> Value {
 /// Removes the outputs that earlier versions have used as probes, and puts back the user's outputs that had to make room for them.
 fn remove_probe_outputs(template: &mut Value) {
     if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
-        outputs.retain(|name, _| !is_probe(name));
+        outputs.retain(|name, _| !is_probe_output(name));
     }
     if let Value::Object(set_aside_outputs) = take_metadata(template, SET_ASIDE_OUTPUTS) {
         for (name, output_json) in &set_aside_outputs {
@@ -139,6 +139,6 @@ mod tests {
             "Metadata": { SET_ASIDE_OUTPUTS: { "Own": r#"{"Value":"x"}"# } },
             "Outputs": { "CdkdProbe0123": { "Value": { "Fn::GetAtt": ["C", "Key"] } } },
         });
-        assert_eq!(with(&template, &[], "name")["Outputs"], json!({ "Own": { "Value": "x" } }));
+        assert_eq!(with_probes(&template, &[], "name")["Outputs"], json!({ "Own": { "Value": "x" } }));
     }
 }

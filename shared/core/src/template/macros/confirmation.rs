@@ -4,7 +4,7 @@
 //! runs. No placeholder equals `prod`, so the check in `comparison.rs` sees no difference. Only the real value shows
 //! that the alarm is missing. The result is confirmed in three steps:
 //!
-//! 1. [`Expansion::keep_in`] stores the request in the `Metadata` of the expanded template.
+//! 1. [`Expansion::store_request_in`] stores the request in the `Metadata` of the expanded template.
 //! 2. During the deploy, [`Expansion::confirmation`] builds the same request with the values that are known by then.
 //! 3. The caller runs the macros for both requests, and asks `Confirmation::agree`. If the results differ, it repeats the first
 //!    request, and [`Confirmation::check`] refuses results that differ because of the values.
@@ -50,7 +50,7 @@ impl Expansion {
     /// Returns the `expanded` template with this request in its `Metadata`, if a deploy may have to confirm the result.
     /// The request is then stored with the template. So it is still available when cdkd deploys the same template again
     /// because an import has changed.
-    pub fn keep_in(&self, expanded: Vec<u8>) -> Vec<u8> {
+    pub fn store_request_in(&self, expanded: Vec<u8>) -> Vec<u8> {
         let has_user_macros = self.has_user_macros();
         // The language extensions write the values of parameters into the template.
         let copies_values =
@@ -74,8 +74,8 @@ impl Expansion {
         Value::Object(template).to_string().into_bytes()
     }
 
-    /// Returns the requests that [`Self::keep_in`] has stored in the templates of a tree, by the paths of their stacks.
-    pub fn kept_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t StackPath, Self> {
+    /// Returns the requests that [`Self::store_request_in`] has stored in the templates of a tree, by the paths of their stacks.
+    pub fn requests_stored_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t StackPath, Self> {
         let mut requests = BTreeMap::new();
         for (path, stack) in tree.stacks() {
             if let Some(request_json) = stack.template.metadata[METADATA_KEY]["request"].as_str()
@@ -90,7 +90,7 @@ impl Expansion {
     /// Whether any stack of the tree has a parameter whose real value has changed since the macros have got it. For
     /// example, an earlier stack of the run has written a new value to an SSM parameter.
     pub fn any_is_outdated(tree: &StackTree<'_>) -> bool {
-        for (path, expansion) in Self::kept_in(tree) {
+        for (path, expansion) in Self::requests_stored_in(tree) {
             // No resources and imports are known here. A parameter that depends on one has no plain text, and is
             // skipped.
             let bound = tree.parameters(path, ValueSources::nothing()).unwrap_or_default();

@@ -104,8 +104,8 @@ fn is_handled_by_cdkd(macro_name: &str) -> bool {
 }
 
 /// Whether a macro of the user may read a parameter, although the template does not refer to it. Such a template has
-/// the mark `readsParameters` in its `Metadata`. The function `parameters` sets the mark before the macros run, and
-/// `Expansion::keep_in` sets it in the expanded template.
+/// the mark `readsParameters` in its `Metadata`. The function `bind_parameters` sets the mark before the macros run, and
+/// `Expansion::store_request_in` sets it in the expanded template.
 pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
     template.metadata[METADATA_KEY]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
 }
@@ -148,7 +148,7 @@ fn transform_calls(value: &Value) -> Vec<&Value> {
 ///
 /// # Errors
 /// Returns the errors of [`bind()`] and [`BoundParameters::fill_from_ssm`].
-pub fn parameters(
+pub fn bind_parameters(
     template: &[u8],
     stack: &str,
     sources: &ParameterSources,
@@ -432,7 +432,7 @@ fn check_transform_arguments(request: &Document, unavailable_names: &[String], s
     let calls = transform_calls(&request);
     for name in unavailable_names {
         if calls.iter().any(|call| mentions(call, name)) {
-            return Err(placeholders::needed_by_macro(name).location(&TemplateLocation::stack(stack)));
+            return Err(placeholders::needed_by_macro_error(name).location(&TemplateLocation::stack(stack)));
         }
     }
     Ok(())

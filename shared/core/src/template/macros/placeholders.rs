@@ -183,7 +183,7 @@ impl Placeholders {
         self.replace_in(template);
         let text = template.to_string().to_lowercase();
         match self.0.iter().find(|placeholder| text.contains(&placeholder.text.to_lowercase())) {
-            Some(unreplaced) => Err(needed_by_macro(&unreplaced.parameter)),
+            Some(unreplaced) => Err(needed_by_macro_error(&unreplaced.parameter)),
             None => Ok(()),
         }
     }
@@ -251,7 +251,7 @@ impl Placeholders {
 }
 
 /// Returns the error for a macro that needs the real value of a parameter.
-pub(super) fn needed_by_macro(parameter: &str) -> Error {
+pub(super) fn needed_by_macro_error(parameter: &str) -> Error {
     let message = format!(
         "a macro needs the value of `{parameter}`, but cdkd passes macros no secrets and no values that \
          are unknown before the deploy"

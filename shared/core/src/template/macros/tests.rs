@@ -7,7 +7,7 @@ const STACK: (&str, &str) = ("cdkd-macros-1", "arn:aws:cloudformation:eu-west-1:
 
 fn expansion(template: &Value) -> Result<Expansion> {
     let template = template.to_string().into_bytes();
-    let bound = parameters(&template, "Web", &ParameterSources::default(), &Lookups::default())?;
+    let bound = bind_parameters(&template, "Web", &ParameterSources::default(), &Lookups::default())?;
     Expansion::new(&template, "Web", &bound)
 }
 
@@ -264,7 +264,7 @@ fn real_values_confirm_a_macro_that_copies_them_and_never_include_a_secret() {
     let expansion: Expansion = serde_json::from_value(json!(expansion)).unwrap();
 
     let lookups = Lookups::default();
-    let bound = parameters(&text, "Web", &ParameterSources::default(), &lookups).unwrap();
+    let bound = bind_parameters(&text, "Web", &ParameterSources::default(), &lookups).unwrap();
     let template = parse_parameters(parse_document(&text).unwrap(), "Web").unwrap();
     let conditions = indexmap::IndexMap::new();
     let pseudo = crate::template::testing::pseudo();

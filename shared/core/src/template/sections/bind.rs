@@ -517,7 +517,7 @@ mod tests {
             let template = parameter(&json!({"Type": type_name}));
             let error = bind(&template, &ParameterSources::default()).unwrap_err();
             assert_eq!(error.code(), Code::MissingParameter);
-            assert_eq!(error.where_().unwrap().path, ["Parameters", "P"]);
+            assert_eq!(error.template_location().unwrap().path, ["Parameters", "P"]);
         }
     }
 

@@ -197,7 +197,7 @@ mod tests {
         for (expression, code) in table {
             let error = decided(&json!({ "C": expression })).unwrap_err();
             assert_eq!(error.code(), code, "{expression} {error}");
-            assert!(error.where_().unwrap().path.starts_with(&["Conditions".into(), "C".into()]));
+            assert!(error.template_location().unwrap().path.starts_with(&["Conditions".into(), "C".into()]));
         }
     }
 }

@@ -261,7 +261,7 @@ mod tests {
                 assert_eq!(resource.update_replace_policy, Some(DeletionPolicy::Retain));
                 resource.deletion_policy
             })
-            .map_err(|error| (error.code(), error.where_().unwrap().path.join(".")))
+            .map_err(|error| (error.code(), error.template_location().unwrap().path.join(".")))
         };
         let at = "Resources.R.DeletionPolicy";
         let table = [
@@ -303,7 +303,7 @@ mod tests {
                 },
             }))
             .map(|template| template.resources["R"].properties["Deep"][0].clone())
-            .map_err(|error| (error.code(), error.where_().unwrap().path.join(".")))
+            .map_err(|error| (error.code(), error.template_location().unwrap().path.join(".")))
         };
         let at = "Resources.R.Properties.Deep.0";
         let sub = json!({"Fn::Sub": "Topic${One}"});
@@ -367,7 +367,7 @@ mod tests {
         let named = document(json!({"X": {"Ref": {"Fn::Sub": "S"}}}));
         let error = named.expand(&BoundParameters::default(), &pseudo()).unwrap_err();
         assert_eq!(error.code(), Code::InvalidIntrinsic);
-        assert_eq!(error.where_().unwrap().path.join("."), "Resources.R.Properties.X.Ref");
+        assert_eq!(error.template_location().unwrap().path.join("."), "Resources.R.Properties.X.Ref");
         let property = document(json!({"Ref": {"Some": "map"}}));
         let property = property.expand(&BoundParameters::default(), &pseudo()).unwrap();
         assert!(property.unexpanded.is_none());

@@ -462,7 +462,13 @@ pub(crate) mod tests {
     fn errors_in_loops_have_a_place() {
         let of = |key: &str, argument: Value| {
             expanded(json!({"Resources": {"First": topic(&json!({})), key: argument}})).map(|_| ()).map_err(
-                |error| (error.code(), error.message().to_owned(), error.where_().unwrap().path.join(".")),
+                |error| {
+                    (
+                        error.code(),
+                        error.message().to_owned(),
+                        error.template_location().unwrap().path.join("."),
+                    )
+                },
             )
         };
         let body = topic(&json!({}));

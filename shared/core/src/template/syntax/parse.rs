@@ -18,7 +18,8 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{self, Fault};
 use crate::name::LogicalId;
 use crate::template::cloudformation_only::{
-    BY_CLOUDFORMATION, copy_attributes_into_properties, copy_macros_into_properties, remove_attributes,
+    BY_CLOUDFORMATION, copy_attributes_into_properties, copy_macros_into_properties,
+    remove_creation_and_update_policies,
 };
 use crate::template::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
 use crate::template::sections::parameters::Parameter;
@@ -126,7 +127,7 @@ fn prepare_cloudformation_only_features(template: &mut Template) {
     if was_deployed_by_cloudformation {
         // So the adoption records the resources without `CreationPolicy` and `UpdatePolicy`. The template of the next
         // deploy has no mark, and that deploy plans the policies as a change.
-        remove_attributes(&mut template.resources);
+        remove_creation_and_update_policies(&mut template.resources);
     } else {
         // `flatten` turns a nested stack's name `Parent~Child` into its `AWS::StackName`, `Parent-Child`.
         copy_attributes_into_properties(&mut template.resources, &flatten(template.stack.as_str()));
@@ -544,7 +545,7 @@ mod tests {
         for (document, message, path) in table {
             let error = Template::parse(document.to_string().as_bytes(), "Web").unwrap_err();
             assert_eq!((error.code(), error.message()), (Code::InvalidTemplate, message), "{document}");
-            assert_eq!(error.where_().unwrap().path.join("."), path);
+            assert_eq!(error.template_location().unwrap().path.join("."), path);
         }
     }
 

@@ -98,7 +98,7 @@ impl<'p> Summary<'p> {
         let mut changed = Vec::new();
         // The release changes the user data of these instances, groups and launch templates, because the user data
         // names a CloudFormation stack that cdkd has used. AWS may then replace or restart the instances.
-        for server in self.plan.recreated_servers() {
+        for server in self.plan.resources_with_new_user_data() {
             changed.push(format!(
                 "~ {}  gets other user data  ! may replace or restart its servers",
                 one_line(&server.name)
@@ -151,7 +151,8 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     for summary in summaries {
         risky_custom_resources
             .extend(summary.risky_custom_resources.iter().map(|resource| resource.name.clone()));
-        recreated_servers.extend(summary.plan.recreated_servers().into_iter().map(|resource| resource.name));
+        recreated_servers
+            .extend(summary.plan.resources_with_new_user_data().into_iter().map(|resource| resource.name));
         unreadable_resources.extend(summary.effects.unread.iter().map(String::as_str));
         for setting in &summary.effects.live_settings {
             let list = if setting.is_kept { &mut reset_later } else { &mut reset_now };

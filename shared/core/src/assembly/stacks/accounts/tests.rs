@@ -54,7 +54,7 @@ fn runs(
             .join(" ")
     };
     let split = split(&assembly, &request, &document);
-    split.map(|split| Ok((split.runs?.iter().map(line).collect(), split.are_required))).transpose()
+    split.map(|split| Ok((split.runs?.iter().map(line).collect(), split.requires_other_accounts))).transpose()
 }
 
 #[test]

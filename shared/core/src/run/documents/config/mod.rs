@@ -244,7 +244,7 @@ impl RunConfig {
     }
 
     /// Whether a stack waits for any other stack of the run, even if it reads no value from that stack.
-    pub fn reads_from_run(&self, key: &RecordKey) -> bool {
+    pub fn waits_for_other_stacks(&self, key: &RecordKey) -> bool {
         let mut dependent_stacks = self.levels.iter().flatten().filter(|stack| !stack.needs.is_empty());
         dependent_stacks.any(|stack| stack.stack == key.stack && stack.region == key.region)
     }
@@ -282,7 +282,7 @@ impl RunConfig {
     }
 
     /// Returns the edges by which the stacks of the run wait for each other.
-    pub fn order(&self) -> Vec<Edge> {
+    pub fn order_edges(&self) -> Vec<Edge> {
         let keys: BTreeMap<String, RecordKey> =
             self.stacks().into_iter().map(|key| (id_in_run(&key), key)).collect();
         let mut edges = Vec::new();
@@ -299,7 +299,11 @@ impl RunConfig {
     /// For example, `Data` creates an SSM parameter in this run, and `Api` waits for `Data` and reads that parameter.
     /// So for a stack that waits for any other, these lookups treat a missing parameter as an unknown value.
     pub fn early_lookups(&self, key: &RecordKey) -> Lookups {
-        if self.reads_from_run(key) { Lookups::allowing_missing_parameters() } else { Lookups::default() }
+        if self.waits_for_other_stacks(key) {
+            Lookups::allowing_missing_parameters()
+        } else {
+            Lookups::default()
+        }
     }
 
     /// Returns the options of a deploy.
@@ -364,7 +368,7 @@ impl DeployTask {
 
     /// Whether a dry run has found that the stack is managed by CloudFormation. It is always false in a real deploy,
     /// because only a dry run collects `refusals`.
-    pub fn is_of_cloudformation(&self, key: &RecordKey) -> bool {
+    pub fn is_refused_as_cloudformation_stack(&self, key: &RecordKey) -> bool {
         let mut refusals =
             self.refusals.iter().filter(|refusal| refusal.code == Code::DeployedByCloudFormation.name());
         refusals.any(|refusal| refusal.details.get("stack").is_some_and(|name| name == key.stack.as_str()))
@@ -375,7 +379,7 @@ impl DeployTask {
     /// For example, the stack `Old` is gone after the run, waits for `New`, and moves a table to `New`. `Old` has to
     /// give up that table before `New` may delete anything. So in a run with moves, each edge counts whose consumer is
     /// gone after the run. A run without moves has no such edges.
-    pub fn edges_of_emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
+    pub fn edges_of_leaving_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
         if !self.has_moves() {
             return Vec::new();
         }
@@ -446,7 +450,7 @@ impl StackConfig {
     /// except `expiry`, `rollback_resources` and `depends_on`.
     ///
     /// Saved plans have a digest of exactly this JSON, so a change of its form invalidates them.
-    pub fn planned_part(&self) -> Value {
+    pub fn settings_for_saved_plan(&self) -> Value {
         // A stack gets the same plan whether it is selected or included as a dependency.
         let reason = if self.reason == StackReason::Dependency { StackReason::Chosen } else { self.reason };
         // The expiry is left out, because it is counted from the deploy, not from the plan.
@@ -480,15 +484,15 @@ impl StackConfig {
     /// recorded alarms.
     pub fn rollback_triggers(&self, record: &Record) -> Option<RollbackTriggers> {
         if let Some(from_input) = &self.new_triggers {
-            return from_input.clone().if_any();
+            return from_input.clone().if_any_alarm();
         }
         if let Some(adopted) = &self.adopted
             && let Some(from_cloudformation) = &adopted.rollback_triggers
         {
-            return from_cloudformation.clone().if_any();
+            return from_cloudformation.clone().if_any_alarm();
         }
         let recorded = record.deploy()?.rollback_triggers?;
-        recorded.if_any()
+        recorded.if_any_alarm()
     }
 
     /// Returns when the stack expires after the deploy, or `None` if it never does.
@@ -560,7 +564,7 @@ impl Templates {
     /// Rewritten templates do not replace those of the assembly, so that the rewrite can be repeated.
     pub fn key_of(&self, run: &Run, key: &RecordKey) -> String {
         let folder = if self.assets.is_empty() { "templates" } else { "rewritten" };
-        run.document(&format!("{folder}/{}/{}.json", key.region, key.stack))
+        run.document_key(&format!("{folder}/{}/{}.json", key.region, key.stack))
     }
 }
 
@@ -645,9 +649,12 @@ mod tests {
         assert_eq!(json!(task), stored);
 
         // A saved plan has the digest of these forms.
-        assert_eq!(task.stacks[0].planned_part(), stack("Web", json!({"tenure": {"app": {"name": "shop"}}})));
-        assert_eq!(task.stacks[3].planned_part(), stored["stacks"][3]);
-        assert_eq!(task.stacks[5].planned_part(), stack("Base", json!({})));
+        assert_eq!(
+            task.stacks[0].settings_for_saved_plan(),
+            stack("Web", json!({"tenure": {"app": {"name": "shop"}}}))
+        );
+        assert_eq!(task.stacks[3].settings_for_saved_plan(), stored["stacks"][3]);
+        assert_eq!(task.stacks[5].settings_for_saved_plan(), stack("Base", json!({})));
     }
 
     #[test]

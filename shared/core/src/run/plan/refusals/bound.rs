@@ -17,7 +17,7 @@ use crate::input::options::Approval;
 use crate::run::guards::Guards;
 use crate::run::guards::saved_plan::outdated;
 use crate::run::plan::StackPlan;
-use crate::stack_plan::removal::losses::{breaks_protection, is_left_to_aws, loses_data};
+use crate::stack_plan::removal::losses::{aws_decides_replacement, breaks_protection, loses_data};
 use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
 use crate::state::Record;
 use crate::template::LookupResults;
@@ -84,7 +84,7 @@ impl Bound {
         // `refuses_replacement`, the update fails instead of replacing the database. The step then counts neither as a
         // removal nor as a loss in the check below.
         for step in &mut plan.applies {
-            step.refuses_replacement |= self.has_unapproved_loss(step) && is_left_to_aws(step);
+            step.refuses_replacement |= self.has_unapproved_loss(step) && aws_decides_replacement(step);
         }
 
         let mut errors = Vec::new();
@@ -199,7 +199,7 @@ impl ReviewedPermissions {
 fn widened_permissions(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
     // No input is treated as uncertain, so the properties are taken as they are planned.
     let no_worst_cases = BTreeMap::new();
-    let ids_with_denials = permission_changes::denying(record).collect();
+    let ids_with_denials = permission_changes::ids_with_denials(record).collect();
     let entries = permission_changes::widened(plan, &ids_with_denials, &no_worst_cases);
     entries.into_iter().map(|permission| {
         (permission.id.as_str().into(), Digest::compute(serde_json::json!(permission).to_string().as_bytes()))

@@ -115,7 +115,7 @@ impl RunPlan<'_> {
         let key = stack.key();
         // Another tool that has locked a stack may be about to record an import, which the records would not show yet.
         scan::check_locks(key, external.locks.iter().copied(), external.now)?;
-        let is_in_this_run = |consumer: &Consumer| self.has(&consumer.key);
+        let is_in_this_run = |consumer: &Consumer| self.has_stack(&consumer.key);
         let lost_names = deployment.lost_exports();
         let mut to_hold = Vec::new();
         if !lost_names.is_empty() {
@@ -145,7 +145,7 @@ impl RunPlan<'_> {
         dependent_stacks.take(|dependent| {
             let keeps_old_value =
                 dependent.how == How::Exports && self.is_retired_export(&dependent.consumer);
-            self.has(&dependent.consumer.key) && !keeps_old_value
+            self.has_stack(&dependent.consumer.key) && !keeps_old_value
         });
         dependent_stacks.refuse(key)
     }
@@ -155,7 +155,7 @@ impl RunPlan<'_> {
     fn is_retired_export(&self, exporter: &Consumer) -> bool {
         let root = root_stack_of(&exporter.key);
         let mut stacks = self.deployments().map(|deployment| &deployment.stack);
-        stacks.any(|stack| *stack.key() == root && stack.retire.contains_key(&exporter.export))
+        stacks.any(|stack| *stack.key() == root && stack.exports_to_retire.contains_key(&exporter.export))
     }
 }
 
@@ -211,7 +211,7 @@ pub fn exports_to_hold(
     consumers: &Scan,
     is_in_run: impl Fn(&Consumer) -> bool,
 ) -> Vec<ExportName> {
-    let imported_in_run = consumers.exports_within(is_in_run);
+    let imported_in_run = consumers.exports_imported_in_run(is_in_run);
     let no_longer_exported =
         difference.withdrawn.iter().filter(|withdrawal| withdrawal.why == Why::NotExported);
     no_longer_exported

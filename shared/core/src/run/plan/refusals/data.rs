@@ -26,7 +26,7 @@ use crate::stack_plan::identity::{kind_of, mentions_physical_id};
 use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
 use crate::stack_plan::removal::losses::{
-    abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store,
+    abandons_data, aws_decides_replacement, breaks_protection, gives_up_store, loses_data, retyped_store,
     reverses_move,
 };
 use crate::stack_plan::rollback::retained::adoption_hint;
@@ -144,9 +144,11 @@ impl RunPlan<'_> {
     /// Handles the updates for which only AWS knows whether they need a replacement, which would lose guarded data.
     /// Such an update does not refuse the run. It gets `refuses_replacement`, so it is tried, and fails instead of
     /// replacing its resource.
-    pub(crate) fn refuse_uncertain_replacements(&mut self) {
-        let uncertain =
-            self.forbidden_losses(Scope::GuardedStacks).into_iter().filter(|loss| is_left_to_aws(loss.step));
+    pub(crate) fn forbid_uncertain_replacements(&mut self) {
+        let uncertain = self
+            .forbidden_losses(Scope::GuardedStacks)
+            .into_iter()
+            .filter(|loss| aws_decides_replacement(loss.step));
         let uncertain: Vec<_> =
             uncertain.map(|loss| (loss.stack.key().clone(), loss.step.id.clone())).collect();
         for (key, id) in uncertain {
@@ -158,7 +160,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns an error for each resource whose data the plan may lose without being allowed to.
-    pub(super) fn refused_losses(&self) -> Vec<Error> {
+    pub(super) fn refusals_of_losses(&self) -> Vec<Error> {
         let losses = self.forbidden_losses(Scope::GuardedStacks);
         if losses.is_empty() {
             return Vec::new();

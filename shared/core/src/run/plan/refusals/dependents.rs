@@ -37,7 +37,7 @@ fn refers_to_any(properties: &Value, deleted: &DeletedResources) -> bool {
 }
 
 /// Whether the resource of a step referred to one of the `deleted` resources before the run.
-pub(super) fn has_used(step: &Step, deleted: &DeletedResources) -> bool {
+pub(super) fn has_referred_to_any(step: &Step, deleted: &DeletedResources) -> bool {
     step.before.as_ref().is_some_and(|state| refers_to_any(state.properties(), deleted))
 }
 
@@ -116,7 +116,7 @@ impl RunPlan<'_> {
         let deleted = stack.possibly_deleted_resources();
         let dependents = self.edges.dependents([stack.key()]);
         let drops_reference =
-            |step: &&Step| has_used(step, &deleted) && !refers_to_any(&step.desired, &deleted);
+            |step: &&Step| has_referred_to_any(step, &deleted) && !refers_to_any(&step.desired, &deleted);
 
         let mut users = Vec::new();
         for other in &self.stacks {

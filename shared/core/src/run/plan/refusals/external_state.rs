@@ -31,7 +31,7 @@ use crate::timestamp::Timestamp;
 pub enum Timing {
     /// Other steps come between this check and the handshake, or the run is a dry run. The check predicts what the
     /// handshake would refuse, and so needs the records for new export names and the importers of destroyed stacks.
-    PredictedValue,
+    Ahead,
     /// The handshake comes next. It checks new export names and the importers of destroyed stacks itself.
     BeforeHandshake,
 }
@@ -141,7 +141,7 @@ impl RunPlan<'_> {
             if self.is_plan_shown() && stack.plan().has_steps() {
                 required
                     .producers
-                    .extend(stack.producers().into_iter().filter(|producer| !self.has(producer)));
+                    .extend(stack.producers().into_iter().filter(|producer| !self.has_stack(producer)));
             }
 
             match &stack.work {
@@ -149,17 +149,17 @@ impl RunPlan<'_> {
                     required.add_deployment(deployment, timing);
                     if stack.reason().leaves() {
                         let move_partners = destinations(key, stack.record()).into_iter();
-                        required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
+                        required.partners.extend(move_partners.filter(|partner| !self.has_stack(partner)));
                     }
                     required.all_records |= self.deploy_needs_all_records(stack, deployment);
                 }
                 Work::Destroy(destruction) => {
                     let move_sources = former_stacks(key, stack.record()).into_iter();
                     let move_partners = move_sources.chain(destinations(key, stack.record()));
-                    required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
+                    required.partners.extend(move_partners.filter(|partner| !self.has_stack(partner)));
                     required.all_records |= self.destroy_needs_all_records();
                     // If the handshake comes next, it checks the importers itself.
-                    if timing == Timing::PredictedValue {
+                    if timing == Timing::Ahead {
                         required.locks |= destruction.intent.takes_from_others();
                         required.proxy_exports_to_check.insert(key.clone(), stack.proxied_exports());
                     }
@@ -235,7 +235,7 @@ impl RequiredReads {
         // A warning names the stacks outside of the run that read from a stack with recreated resources.
         self.all_records |= !stack.recreate.is_empty();
         let has_new_export_names = !planned.difference().claims.is_empty();
-        if timing == Timing::PredictedValue && has_new_export_names {
+        if timing == Timing::Ahead && has_new_export_names {
             self.regions.insert(stack.key().region.clone());
         }
         if let Some(proxy) = &planned.plan.proxy {

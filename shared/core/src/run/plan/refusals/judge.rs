@@ -99,14 +99,14 @@ impl Verdict {
 /// ownership, moves, the loss of data, the approval, the installation's rules and alarms.
 pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
     let mut judge =
-        Judge { plan, external, edges: Edges::on_record(&external.records), verdict: Verdict::default() };
+        Judge { plan, external, edges: Edges::from_extracts(&external.records), verdict: Verdict::default() };
     match &plan.config.task {
         Task::Deploy(task) => judge.check_deploy_stacks(task),
         Task::Destroy(task) => judge.check_destroy_stacks(task),
     }
 
     judge.verdict.refuse(plan.refusals_of_owners(external));
-    judge.verdict.refuse(plan.refused_losses());
+    judge.verdict.refuse(plan.refusals_of_losses());
     // The views (the plan as users see it) are built only if the run has an approval level, rules or alarms to check.
     if plan.guards.need_views() {
         judge.check_guards_of_changes();
@@ -199,7 +199,7 @@ impl Judge<'_> {
         }
 
         self.verdict.refuse(plan.refusals_of_retired_exports());
-        self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
+        self.verdict.refuse(plan.moves.all_refusals(plan.stacks.iter().map(StackPlan::plan)));
         let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();
         self.verdict.refuse(expiring_stacks::refusals(&stacks, &plan.moves.decided));
     }
@@ -250,7 +250,7 @@ impl Judge<'_> {
             recreate: deployment.stack.recreate.clone(),
             allowed_leftovers: deployment.stack.allowed_leftovers.clone(),
             held_by_leftovers: deployment.stack.held_by_leftovers.clone(),
-            retire: deployment.stack.retire.clone(),
+            retire: deployment.stack.exports_to_retire.clone(),
             bound: Bound::from_plan(&plan.guards, stack.plan()),
             permissions: ReviewedPermissions::from_plan(&plan.guards, stack),
             inherited_expiry: deployment.stack.inherited_expiry,
@@ -281,7 +281,8 @@ impl Judge<'_> {
         // CloudFormation.
         let deleted_stacks = if task.retain_all { &[] } else { &plan.stacks[..] };
         let importer_errors = deleted_stacks.iter().filter_map(|stack| {
-            check_importers_in_cloudformation(stack.key(), external, |importer| plan.has(&importer.key)).err()
+            check_importers_in_cloudformation(stack.key(), external, |importer| plan.has_stack(&importer.key))
+                .err()
         });
 
         self.verdict.refuse(scan::combine_errors(importer_errors.collect()).err());
@@ -465,7 +466,8 @@ impl RunPlan<'_> {
         for stack in &self.stacks {
             let stack_id =
                 stack.record().deploy().filter(|deploy| deploy.deployed).map(|deploy| deploy.stack_id);
-            facts_by_stack.insert(stack.key().to_string(), (stack_id, self.losing_readers(stack, external)));
+            facts_by_stack
+                .insert(stack.key().to_string(), (stack_id, self.readers_losing_resources(stack, external)));
         }
         id_of(json!([self.id_of_steps(), facts_by_stack]).to_string().as_bytes())
     }
@@ -532,7 +534,7 @@ impl RunPlan<'_> {
 fn stacks_after_permission_changes(plan: &RunPlan<'_>) -> BTreeSet<RecordKey> {
     let changing_permissions =
         plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
-    let order: Edges = plan.config.order().into_iter().collect();
+    let order: Edges = plan.config.order_edges().into_iter().collect();
     order.dependents(changing_permissions.map(StackPlan::key))
 }
 

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::dependents::has_used;
+use super::dependents::has_referred_to_any;
 use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
@@ -233,7 +233,8 @@ impl Deployment {
     fn may_need_any_of(&self, deleted: &DeletedResources) -> bool {
         // The delete of a custom resource calls its handler. That Lambda function may be in any stack on which this
         // stack depends, and may be among the `deleted` resources.
-        self.deletes_custom_resource() || self.planned.plan.steps().any(|step| has_used(step, deleted))
+        self.deletes_custom_resource()
+            || self.planned.plan.steps().any(|step| has_referred_to_any(step, deleted))
     }
 
     fn deletes_custom_resource(&self) -> bool {
@@ -316,7 +317,7 @@ impl RunPlan<'_> {
     ) -> Vec<view::Reader> {
         // `direct_readers` read an output of this stack and are outside of the run. The loop below examines them.
         let mut direct_readers = readers::for_producer(stack.key(), &external.records);
-        direct_readers.retain(|reader| !self.has(reader.key));
+        direct_readers.retain(|reader| !self.has_stack(reader.key));
 
         // The stacks of these three kinds always lose a resource or an output.
         let mut affected = self.readers_of_removed_stack(stack);
@@ -394,7 +395,7 @@ impl RunPlan<'_> {
 
         let importers = scan::consumers(stack.key(), Some(&lost_exports), external.records.iter().copied())
             .unwrap_or_default();
-        let outside = importers.consumers.iter().filter(|importer| !self.has(&importer.key));
+        let outside = importers.consumers.iter().filter(|importer| !self.has_stack(&importer.key));
         outside.map(|importer| reader_view(&importer.key, &importer.export, ReaderEffect::Loses)).collect()
     }
 
@@ -407,19 +408,19 @@ impl RunPlan<'_> {
         if !stack.deletes_leftovers() {
             return Vec::new();
         }
-        let edges = Edges::on_record(&external.records);
+        let edges = Edges::from_extracts(&external.records);
 
         // A *relay* is a stack whose outputs may pass on a value of this stack.
         let relays: BTreeSet<_> =
             edges.unprotected(stack.key()).into_iter().map(|edge| &edge.producer).collect();
         let is_indirect_and_outside = |reader: &Reader<'_>| {
             relays.contains(&root_stack_of(&reader.source))
-                && !self.has(&reader.source)
-                && !self.has(reader.key)
+                && !self.has_stack(&reader.source)
+                && !self.has_stack(reader.key)
         };
         let to_view =
             |reader: Reader<'_>| reader_view(reader.key, &qualified_output(&reader), ReaderEffect::Loses);
-        readers::all(&external.records).filter(is_indirect_and_outside).map(to_view).collect()
+        readers::all_readers(&external.records).filter(is_indirect_and_outside).map(to_view).collect()
     }
 
     /// Collects what the included stacks of the run may delete.
@@ -433,7 +434,11 @@ impl RunPlan<'_> {
     }
 
     /// Returns the stacks of cdkd that the plan of a stack may leave without a resource, each as `Stack/region`.
-    pub(super) fn losing_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> BTreeSet<String> {
+    pub(super) fn readers_losing_resources(
+        &self,
+        stack: &StackPlan,
+        external: &ExternalState<'_>,
+    ) -> BTreeSet<String> {
         let readers = self.affected_readers(stack, external).into_iter();
         let losing =
             readers.filter(|reader| reader.effect == ReaderEffect::Loses && !reader.is_in_cloudformation);
@@ -452,7 +457,7 @@ impl RunPlan<'_> {
         let mut by_stack = Vec::new();
         for stack in &self.stacks {
             let Some(mut basis) = stack.basis.clone() else { continue };
-            basis.losing_readers = Some(self.losing_readers(stack, external));
+            basis.losing_readers = Some(self.readers_losing_resources(stack, external));
             if needs_outlines {
                 let Some(deployment) = stack.deployment() else { continue };
                 let unplanned = &deployment.stack;
@@ -481,7 +486,8 @@ impl RunPlan<'_> {
         edges: &Edges,
         kinds: &[EdgeKind],
     ) -> Vec<String> {
-        let dependents = edges.to(key).filter(|edge| kinds.contains(&edge.kind) && !self.has(&edge.consumer));
+        let dependents =
+            edges.to(key).filter(|edge| kinds.contains(&edge.kind) && !self.has_stack(&edge.consumer));
         let dependents: BTreeSet<_> = dependents.map(|edge| edge.consumer.to_string()).collect();
         dependents.into_iter().collect()
     }

@@ -13,7 +13,7 @@ use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::references::deleted::DeletedResources;
 use crate::run::plan::{RunPlan, StackPlan};
-use crate::stack_plan::changes::snapshots::{Capture, has_sources};
+use crate::stack_plan::changes::snapshots::{Capture, is_tracked_snapshot};
 use crate::stack_plan::{Operation, Step};
 
 /// A resource in a stack of the run.
@@ -129,7 +129,7 @@ impl RunPlan<'_> {
         let mut outdated = Vec::new();
         for stack in &self.stacks {
             for (address, state) in stack.record().resource_states() {
-                if !has_sources(state.type_name()) || removes_resource(stack, address) {
+                if !is_tracked_snapshot(state.type_name()) || removes_resource(stack, address) {
                     continue;
                 }
                 let dependencies = state.dependency_list();

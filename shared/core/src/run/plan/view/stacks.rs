@@ -14,7 +14,7 @@ use crate::run::moves::Move;
 use crate::run::plan::refusals::snapshots::warnings_of_stranded_snapshots;
 use crate::run::plan::{Deployment, ExternalState, RunPlan, Work};
 use crate::run::{Action, StackReason};
-use crate::stack_plan::denying;
+use crate::stack_plan::ids_with_denials;
 use crate::stack_plan::view::{
     self, AmbiguousMove, Identifiers, KnownResources, MoveView, StackView, ViewContext,
 };
@@ -71,7 +71,7 @@ impl RunPlan<'_> {
     pub fn views(&self, external: &ExternalState<'_>) -> Vec<StackView> {
         // The view of one stack may name the resources of others, so those of all stacks are collected first.
         let names = self.resource_names(external);
-        let edges = Edges::on_record(&external.records);
+        let edges = Edges::from_extracts(&external.records);
         let stranded_snapshots = self.stranded_snapshots();
         let mut views = Vec::new();
         for stack in &self.stacks {
@@ -136,7 +136,7 @@ impl RunPlan<'_> {
         let mut ids_of_denying_resources = BTreeSet::new();
         for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
             known_resources.add(stack.record(), &stack.paths);
-            ids_of_denying_resources.extend(denying(stack.record()));
+            ids_of_denying_resources.extend(ids_with_denials(stack.record()));
         }
 
         let mut handler_values = view::HandlerValues::default();

@@ -128,7 +128,10 @@ fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) 
 
 /// Returns a resource of the revision that a failed destroy or deploy has deleted. A redeploy would create it again,
 /// so such a stack does not follow. `record` includes the resources of nested stacks.
-pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
+pub(crate) fn resource_deleted_by_failed_run(
+    record: &Record,
+    revision: &Revision,
+) -> Option<ResourceAddress> {
     // In two cases, the record may lack a resource that no failed run has deleted. The resource may be in an unfinished
     // move to another stack, from where a deploy moves it back. Or somebody has deleted the resource by hand, and the
     // user has accepted that drift so that the next deploy creates it again.

@@ -70,7 +70,7 @@ impl Planned {
 /// Returns the changes that put new nested stacks on record. A nested stack lists its imports in a record of its own.
 /// That record must exist before any resource of the nested stack is created.
 pub fn begin_nested(plan: &Plan, record: &Record) -> Vec<Change> {
-    let missing = tree::missing(record, &plan.nested);
+    let missing = tree::states_of_missing_stacks(record, &plan.nested);
     missing.into_iter().map(|(address, state)| Change::Put { address, state }).collect()
 }
 
@@ -108,7 +108,7 @@ fn exposed_deletes_of_destroy(
     let exposure = Exposure::from_records(records.values());
     let mut states =
         records.values().flat_map(|record| record.resource_states().chain(record.pending_resources()));
-    let has_exposed_resource = states.any(|(_, state)| exposure.covers(state));
+    let has_exposed_resource = states.any(|(_, state)| exposure.is_exposed(state));
     if !has_exposed_resource {
         return DeletedResources::default();
     }
@@ -122,7 +122,7 @@ fn exposed_deletes_of_destroy(
 }
 
 /// Undoes [`begin_nested`]: returns the changes that take the new, still empty nested stacks off the record. The caller
-/// applies them before [`roll_back`]. `records_before` are the records by their paths, as they were before the intent.
+/// applies them before [`roll_back_intent`]. `records_before` are the records by their paths, as they were before the intent.
 pub fn remove_empty_nested(record: &Record, records_before: &BTreeMap<StackPath, Record>) -> Vec<Change> {
     let was_on_record_before = |path: &ResourceAddress| {
         let (parent, logical_id) = path.parts();
@@ -135,7 +135,7 @@ pub fn remove_empty_nested(record: &Record, records_before: &BTreeMap<StackPath,
 /// Takes the intent out of the records, so that a run which was refused before its first call leaves them as it found
 /// them (requirement E28). Returns whether the record of the root has to be saved, or deleted because the run has
 /// created it.
-pub fn roll_back(
+pub fn roll_back_intent(
     records: &mut StackRecords,
     records_before: &BTreeMap<StackPath, Record>,
     begun: &Begun,
@@ -201,7 +201,7 @@ mod tests {
         for change in remove_empty_nested(&records.record, stored) {
             change.apply(&mut records.record);
         }
-        let record_action = roll_back(&mut records, stored, begun);
+        let record_action = roll_back_intent(&mut records, stored, begun);
         (written, records, record_action)
     }
 

@@ -10,7 +10,7 @@ use crate::references::export_state::{DroppedExports, root_stack_of};
 use crate::references::exports::OutputEntry;
 use crate::references::origins;
 use crate::references::proxy::{self, ProxyPlan};
-use crate::run::stack::{Planned, UnplannedStack, before};
+use crate::run::stack::{Planned, UnplannedStack, with_withdrawn_exports_restored};
 use crate::stack_plan::Plan;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::template::Template;
@@ -46,8 +46,10 @@ impl UnplannedStack {
             return Err(secret_in_use(&key.to_string(), name));
         }
 
-        let earlier_exports =
-            self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
+        let earlier_exports = self
+            .records()
+            .flat_map(|(_, record)| with_withdrawn_exports_restored(record).importable())
+            .map(|(name, _)| name);
         let mut difference = planned.difference();
 
         // Suppose that an export has the name of a bucket, and somebody has deleted the bucket by hand. The deploy
@@ -94,7 +96,9 @@ impl UnplannedStack {
         let states = self.record.resource_states().chain(self.record.pending_resources());
         let existing_fingerprints = states.map(|(_, state)| fingerprint(state)).collect();
         self.records()
-            .flat_map(|(_, record)| origins::dangling(&before(record), &existing_fingerprints))
+            .flat_map(|(_, record)| {
+                origins::dangling_exports(&with_withdrawn_exports_restored(record), &existing_fingerprints)
+            })
             .collect()
     }
 }

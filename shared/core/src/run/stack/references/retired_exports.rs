@@ -17,7 +17,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use crate::address::{ResourceAddress, StackPath};
-use crate::assembly::templates::forget::forgotten;
+use crate::assembly::templates::forget::forgotten_ids;
 use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
 use crate::name::{ExportName, RecordKey};
@@ -28,7 +28,7 @@ use crate::references::imported::Imported;
 use crate::references::imports::Reads;
 use crate::references::origins;
 use crate::references::scan::Consumer;
-use crate::run::stack::{UnplannedStack, before};
+use crate::run::stack::{UnplannedStack, with_withdrawn_exports_restored};
 use crate::stack_plan::{Operation, Plan, Step, is_wanted_in};
 use crate::state::{Provenance, Provenances, Record, ResourceState};
 use crate::template::StackTree;
@@ -128,7 +128,7 @@ pub fn without_retired<'n>(mut record: Record, retired: impl IntoIterator<Item =
 ///
 /// Steps that are connected to them by dependencies, in either direction, are removed too: a subnet needs its VPC, and
 /// is of no use without its route table.
-pub fn keep(deletes: &mut Vec<Step>, needed: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
+pub fn keep_deployed(deletes: &mut Vec<Step>, needed: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
     if needed.is_empty() {
         return Vec::new();
     }
@@ -177,7 +177,7 @@ pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
     let planned: BTreeSet<&ResourceAddress> = plan.steps().map(|step| &step.address).collect();
     let unplanned = deletes.iter().map(|step| &step.address).filter(|id| !planned.contains(id));
     let needed = plan.retired.values().flatten().chain(unplanned).cloned().collect();
-    keep(deletes, &needed);
+    keep_deployed(deletes, &needed);
 }
 
 impl UnplannedStack {
@@ -222,7 +222,7 @@ impl UnplannedStack {
     /// Returns `StackHasActiveImportsError` for an export that cannot stay as it is.
     pub(crate) fn keep_retired(&self, tree: &StackTree<'_>, plan: &mut Plan) -> Result<()> {
         let key = self.key();
-        if self.retire.is_empty() {
+        if self.exports_to_retire.is_empty() {
             return Ok(());
         }
 
@@ -232,9 +232,9 @@ impl UnplannedStack {
         for (path, record) in self.records() {
             let recorded_origins = record.origins();
 
-            // `before` restores the exports that an interrupted run had begun to remove.
-            let record = before(record);
-            for (name, importers) in &self.retire {
+            // `with_withdrawn_exports_restored` restores the exports that an interrupted run had begun to remove.
+            let record = with_withdrawn_exports_restored(record);
+            for (name, importers) in &self.exports_to_retire {
                 let Some(value) = record.export(name) else { continue };
 
                 // The *provenance* of a value lists the resources from which it comes. It is recorded, or else inferred
@@ -262,7 +262,7 @@ impl UnplannedStack {
             }
         }
 
-        let kept = keep(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
+        let kept = keep_deployed(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
         check_none_is_forgotten(key, tree, &kept)?;
 
         if !kept.is_empty() {
@@ -307,7 +307,7 @@ impl UnplannedStack {
 
         let all_resources = DeletedResources::all(&self.record);
         for (path, record) in records {
-            let record = before(record);
+            let record = with_withdrawn_exports_restored(record);
             for (name, value) in record.importable() {
                 let ids = self.resources_named_by_export(
                     path,
@@ -429,7 +429,7 @@ fn cannot_retire(key: &RecordKey, name: &ExportName, importers: &str, obstacle: 
 /// Refuses templates that ask cdkd to *forget* (stop managing) a resource that is `kept` for a retired export.
 fn check_none_is_forgotten(key: &RecordKey, tree: &StackTree<'_>, kept: &[ResourceAddress]) -> Result<()> {
     let mut to_forget = tree.stacks().flat_map(|(path, stack)| {
-        forgotten(&stack.template).map(move |logical_id| path.join(logical_id.as_str()))
+        forgotten_ids(&stack.template).map(move |logical_id| path.join(logical_id.as_str()))
     });
     if let Some(address) = to_forget.find(|address| kept.contains(address)) {
         let message = format!(
@@ -476,7 +476,7 @@ mod tests {
         });
         let record = record("Net", json!({ "resources": states }));
         let mut deletes = stack_plan::deletes(&key("Net"), &record, |id| id == "Stays").unwrap();
-        let mut kept = keep(&mut deletes, &["Subnet".into(), "Stays".into()].into());
+        let mut kept = keep_deployed(&mut deletes, &["Subnet".into(), "Stays".into()].into());
         kept.sort();
         assert_eq!(kept, ["Association", "Subnet", "Table", "Vpc"]);
         assert_eq!(deletes.iter().map(|step| &*step.id).collect::<BTreeSet<_>>(), ["Apart", "Policy"].into());

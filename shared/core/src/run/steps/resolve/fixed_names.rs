@@ -46,7 +46,7 @@ pub fn names_to_check<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<Vec<F
 
         // Names are checked unless a dry run has found that CloudFormation manages the stack. The names of such a stack
         // are taken, but the remedy is an adoption.
-        if !plan.config.deploy().is_ok_and(|task| task.is_of_cloudformation(key)) {
+        if !plan.config.deploy().is_ok_and(|task| task.is_refused_as_cloudformation_stack(key)) {
             names = fixed_names(planned.plan(), &stack.record, account);
         }
 

@@ -57,7 +57,7 @@ pub fn source_apps(task: &DeployTask) -> BTreeSet<&str> {
 /// Fails with the first lost record that belongs to one of these apps.
 pub fn refuse_lost_of_apps(lost_records: &[LostRecord], apps: &BTreeSet<&str>) -> Result<()> {
     for lost in lost_records {
-        let app = lost.last_written.as_ref().and_then(|record| record.deploy()?.app);
+        let app = lost.restorable_version.as_ref().and_then(|record| record.deploy()?.app);
         if app.is_some_and(|app| apps.contains(app.name.as_str())) {
             return Err(lost.to_error());
         }

@@ -43,7 +43,7 @@ pub fn worth_offering(found: Vec<Move>) -> Vec<Move> {
 
 /// Copies into each stack the record that it has after the moves so far. Nothing is saved. `mover` must have the same
 /// stacks in the same order.
-pub fn take_records(stacks: &mut [UnplannedStack], mover: &Mover) {
+pub fn copy_records_after_moves(stacks: &mut [UnplannedStack], mover: &Mover) {
     for (stack, record) in stacks.iter_mut().zip(mover.records()) {
         stack.record.clone_from(record);
     }

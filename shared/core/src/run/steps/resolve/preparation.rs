@@ -130,7 +130,7 @@ impl Preparation {
 
     /// Returns the response. `run` has the digests of the new documents.
     pub fn into_response(self, run: Run, config: &RunConfig) -> PrepareResponse {
-        let needs = self.unchanged.bypass(&config.levels);
+        let needs = self.unchanged.needs_past_unchanged_stacks(&config.levels);
         let move_count = self.prepared.moves.len();
 
         PrepareResponse {
@@ -203,7 +203,7 @@ pub fn unchanged_stacks(
         return unchanged;
     }
 
-    let planned_refs: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has(&stack.key())).collect();
+    let planned_refs: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has_stack(&stack.key())).collect();
 
     // An idle plan is not enough. For example, `Api` imports the response of a custom resource that `Data` updates in
     // this run. That value may still change, so `Api` keeps its turn. `Certainty` tracks such values in deploy order.

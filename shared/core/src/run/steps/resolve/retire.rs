@@ -57,11 +57,13 @@ pub fn retire_exports(
     candidates: &[Candidate],
 ) -> DroppedExports {
     for (stack, retire) in stacks.iter_mut().zip(retired_exports::decide(candidates)) {
-        stack.retire = retire;
+        stack.exports_to_retire = retire;
     }
 
     let is_retired = |(owner, name): &(_, ExportName)| {
-        stacks.iter().any(|stack| *stack.key() == root_stack_of(owner) && stack.retire.contains_key(name))
+        stacks
+            .iter()
+            .any(|stack| *stack.key() == root_stack_of(owner) && stack.exports_to_retire.contains_key(name))
     };
     planned_stacks.dropped().into_iter().filter(is_retired).collect()
 }

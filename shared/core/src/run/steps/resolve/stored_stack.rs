@@ -127,7 +127,7 @@ pub fn follow_prepared(stack: &mut UnplannedStack, prepared: &PreparedStack) {
     stack.existing.extend(prepared.existing.clone());
     stack.allowed_leftovers.clone_from(&prepared.allowed_leftovers);
     stack.held_by_leftovers.clone_from(&prepared.held_by_leftovers);
-    stack.retire.clone_from(&prepared.retire);
+    stack.exports_to_retire.clone_from(&prepared.retire);
     // The stack was new when the run began. Its record has only the resources that this run has created early.
     if prepared.early.is_some() {
         stack.plan_as_new();
@@ -142,7 +142,7 @@ pub fn check_nested_names_are_free(
     prefix: &str,
 ) -> Result<()> {
     let key = stack.key();
-    let new_nested: Vec<&StackPath> = stack.new_nested().collect();
+    let new_nested: Vec<&StackPath> = stack.new_nested_paths().collect();
 
     let mut errors = Vec::new();
     for nested in keys_on_record {

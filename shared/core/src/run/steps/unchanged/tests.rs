@@ -222,6 +222,7 @@ fn a_stack_needs_what_the_unchanged_stacks_before_it_need() {
     ];
     let stacks =
         ["B", "C"].map(|name| (StackSummary::new(&key(name), Outcome::Unchanged), StackReport::default()));
-    let bypass = UnchangedStacks { execution: String::new(), stacks: stacks.into() }.bypass(&levels);
+    let bypass = UnchangedStacks { execution: String::new(), stacks: stacks.into() }
+        .needs_past_unchanged_stacks(&levels);
     assert_eq!(bypass, [(key("D"), ["A", "X"].map(|name| id_in_run(&key(name))).into())].into());
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::name::RecordKey;
-use crate::references::imported::later_value;
+use crate::references::imported::reason_why_unknown;
 use crate::render::plan::{Remarks, markdown, page, report};
 use crate::run::documents::plan::{PlanDocument, PlannedOutput};
 use crate::run::plan::view::masked::mask_earlier_secrets;
@@ -173,7 +173,7 @@ fn parameters_outputs_and_exports_are_masked() {
 fn an_import_that_turns_out_to_be_a_secret_masks_the_earlier_value() {
     let producer = plan(Vec::new());
     let output = Published { name: "Password".to_owned(), before: None, after: Some(json!(REFERENCE)) };
-    let imported = format!("({})", later_value(&producer.key, "Password"));
+    let imported = format!("({})", reason_why_unknown(&producer.key, "Password"));
     let mut views = [
         view(&producer, &ViewContext { outputs: vec![output], ..ViewContext::default() }),
         view(&update(json!({ "A": PASSWORD }), &json!({ "A": imported })), &ViewContext::default()),
