@@ -91,7 +91,8 @@ struct DryRunResponse {
 
 /// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    // For a large run, `with_wave_queue` completes the payload, and takes the lists that belong in the queue out of the response.
+    // The stack lists of a large run do not fit into a payload of Step Functions, so they are in S3. `with_wave_queue`
+    // adds them to the payload, and takes them out of the response.
     let response = with_wave_queue(payload, invocation.clone(), |payload, invocation| {
         Box::pin(dispatch_payload(payload, invocation))
     })

@@ -10,6 +10,8 @@
 //! the plan from `with_respelled_values`, and calls `restore_stored_forms` last. A *snapshot* is a resource that
 //! captures another one, such as a Lambda version. Its recorded digest has to follow each respelling, or it would look
 //! outdated.
+//!
+//! The module also has `delete_attribute_store`, which deletes the secret behind a custom resource's masked attributes.
 
 use serde_json::Value;
 
@@ -26,7 +28,7 @@ use crate::stack_plan::changes::snapshots::keep_snapshots_current;
 use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::state::{Change, ResourceState};
 
-/// The JSON pointers of masked values, by whether the value has changed.
+/// The JSON pointers of masked values, such as `/MasterUserPassword`, by whether the value has changed.
 #[derive(Default)]
 struct ComparedPointers {
     same: Vec<String>,
@@ -42,8 +44,10 @@ impl Deploy<'_> {
     /// whether the template still has the same name.
     pub(super) async fn compare_masked_values(&self, step: &Step, target: &Target<'_>) -> Result<()> {
         let engine = self.engine;
-        let Some(mut state) = engine.resource(target.address) else { return Ok(()) };
+
+        // There is nothing to compare unless the step starts from a recorded resource of the same type.
         // `step.restores` is set if a rollback reuses an earlier resource instead of creating a new one.
+        let Some(mut state) = engine.resource(target.address) else { return Ok(()) };
         let adopts_or_reuses = step.operation == Operation::Adopt || step.restores.is_some();
         if adopts_or_reuses || state.type_name() != target.type_name() {
             return Ok(());
@@ -171,10 +175,12 @@ impl Engine<'_> {
         let mut with_plain_texts = with_references.clone();
         let mut changes = Vec::new();
         for (step, respelled_step) in plan.applies.iter().zip(respelled_plan.applies) {
-            let (Some(before), Some(respelled)) = (&step.before, respelled_step.before) else { continue };
             // `before` has the forms from before the run. `respelled` is the same state with this run's references.
+            // A step for a new resource has neither.
+            let (Some(before), Some(respelled)) = (&step.before, respelled_step.before) else { continue };
             let mut after_rollback = respelled.clone();
 
+            // The current state gets the plain texts now. The state that the rollback restores will have them too.
             if let Some(current) = self.resource(&step.id)
                 && let Some(state) = current.with_plain_texts_from(before, nonce)
             {
@@ -200,6 +206,7 @@ impl Engine<'_> {
         let mut plan = plan.clone();
         for step in &mut plan.applies {
             let Some(before) = &mut step.before else { continue };
+            // After a replacement, the respelled state of `before` is a pending delete, so those are searched too.
             for recorded in self.resources_of(&step.id) {
                 let pointers = recorded.state.pointers_respelled_by(nonce);
                 if !pointers.is_empty() && recorded.state.is_same_resource(before) {
@@ -264,13 +271,13 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
 
     // For example, a resource is named after a secret attribute of a custom resource, and the handler has responded
     // again. The attribute counts as a new secret, although its mask looks the same and its value may be the same. That
-    // must not cause a replacement, so these values are compared too. `texts` lists their JSON pointers.
-    if let Some(Value::Object(notes)) = &state.cdkd_metadata().texts
+    // must not cause a replacement, so these values are compared too.
+    if let Some(Value::Object(secrets_by_pointer)) = &state.cdkd_metadata().texts
         && matches!(target.required_change(state), RequiredChange::Replace { .. })
     {
         let has_same_mask =
             |pointer: &&String| state.properties().pointer(pointer) == target.desired.pointer(pointer);
-        pointers.extend(notes.keys().filter(has_same_mask).cloned());
+        pointers.extend(secrets_by_pointer.keys().filter(has_same_mask).cloned());
     }
     if pointers.is_empty() {
         return Vec::new();
@@ -278,6 +285,7 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
 
     let recorded = state.parsed_properties();
     let desired = target.desired_node();
+    // Unlike the JSON above, the parsed texts also say which secret a mask stands for. So two equal masks can differ.
     let values = pointers.into_iter().filter_map(|pointer| {
         let recorded = recorded.pointer(&pointer)?.scalar_text()?;
         let desired = desired.pointer(&pointer)?.scalar_text()?;

@@ -42,7 +42,7 @@ pub enum Outcome {
     Done { identifier: PhysicalId },
 }
 
-/// Returns the paths of the nested stacks that are in the record, either before or after the journal's changes are applied.
+/// Returns the paths of the nested stacks in the record, either before or after the journal's changes are applied.
 pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<StackPath> {
     let mut after = record.clone();
     for change in changes {
@@ -102,7 +102,7 @@ pub enum Entry {
     /// A call is about to be sent. `Accepted` and `Outcome` refer to it by its `id`.
     #[serde(untagged)]
     Intent(Intent),
-    /// Cloud Control has accepted the call. `identifier` is stored if it is known by then.
+    /// The provider has accepted the call. `identifier` is stored if it is known by then.
     #[serde(untagged)]
     Accepted {
         #[serde(rename = "accepted")]
@@ -110,6 +110,7 @@ pub enum Entry {
         request_token: String,
         identifier: Option<PhysicalId>,
     },
+    /// The call has ended, so it is no longer open.
     #[serde(untagged)]
     Outcome {
         #[serde(rename = "outcome")]
@@ -311,10 +312,10 @@ pub const TOKEN_LIFE: Duration = Duration::from_hours(35);
 /// What to do about a call without an outcome.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RecoveryStep {
-    /// Cloud Control has accepted the call, so it is asked for the status.
+    /// The provider has accepted the call, so it is asked for the status.
     Poll { request_token: String },
-    /// The call may or may not have arrived. It is sent again: the same body under the same token takes
-    /// effect only once.
+    /// The call may or may not have arrived. It is sent again: the same body under the same token takes effect only
+    /// once. For a provider without client tokens, see `is_create_by_name`.
     SendAgain,
     /// A delete may or may not have arrived. It is not sent again, because the next plan may want to keep the resource.
     /// But if the delete has arrived, cdkd has to know its outcome. So cdkd looks for the delete among the requests of

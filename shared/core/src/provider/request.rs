@@ -38,10 +38,11 @@ pub struct Intent {
     pub part: String,
     /// The identifier of the resource. A create has one only if the desired state determines it.
     pub identifier: Option<PhysicalId>,
-    /// For a create, this is the desired state, and for an update the patch. The document form (see
-    /// [`crate::value`]) has references instead of secrets.
+    /// For a create, this is the desired state, and for an update the patch. For a delete, see `delete_body`. The
+    /// document form (see [`crate::value`]) has references instead of secrets.
     pub body: Value,
-    /// The version of each secret that is sent, by the name of the secret.
+    /// The version of each secret that is sent, by the name of the secret. A later invocation reads the same versions,
+    /// so that it sends and masks the same values even if a secret has been rotated since.
     #[serde(default)]
     pub versions: BTreeMap<String, String>,
     /// The changes of the record once the call is done.
@@ -97,6 +98,7 @@ pub struct Open {
     pub intent: Intent,
     /// The token with which the call is polled. It is `None` unless the journal says that the call was accepted.
     pub request_token: Option<String>,
+    /// The identifier that the provider has reported for the accepted call. A create may learn it only this way.
     pub identifier: Option<PhysicalId>,
 }
 
@@ -141,8 +143,9 @@ pub fn mark(client_token: &str) -> &str {
     client_token.get(..16).unwrap_or(client_token)
 }
 
-/// Returns the body of a delete. It is null unless the delete needs the service's own API, as for a final snapshot.
-/// Otherwise it has both `WITH_SNAPSHOT` and `WITH_OPTIONS`, even if there are no options.
+/// Returns the body of a delete, which is normally null. If the delete needs the service's own API, as for a final
+/// snapshot, the body has both `WITH_SNAPSHOT` and `WITH_OPTIONS`, even if there are no options. For example, an ECR
+/// repository with `EmptyOnDelete` gets `{"Snapshot": false, "Options": {"force": true}}`.
 pub(crate) fn delete_body(state: &ResourceState, takes_snapshot: bool) -> Value {
     let type_name = state.type_name();
     let properties = state.properties();
@@ -151,9 +154,11 @@ pub(crate) fn delete_body(state: &ResourceState, takes_snapshot: bool) -> Value 
     // A security group rule without a recorded id can only be revoked by its properties.
     let lacks_id = state.model().get("Id").is_none()
         && deletes::rule_identifier(type_name, state.id(), properties).is_some();
-    let needs_service_api = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
+    let has_options = options.is_object();
+    let is_unsupported_by_cloud_control = is_made_by_cloudformation(type_name);
+    let needs_service_api = has_options || lacks_id || is_unsupported_by_cloud_control;
 
-    // CloudFormation deletes a resource that has a stack.
+    // If a CloudFormation stack manages the resource, CloudFormation deletes it, so no direct call is needed.
     let is_direct_delete = needs_service_api && state.stack().is_none();
     if takes_snapshot || is_direct_delete {
         json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })

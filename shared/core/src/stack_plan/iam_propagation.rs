@@ -1,7 +1,9 @@
-//! Finds the resources that depend on a role or policy which the same run creates or changes (requirements P18 and P25).
+//! Finds the resources that may use something which the same run has only just created or changed.
 //!
-//! IAM is eventually consistent: it takes some seconds until all services know a new role or policy. The deploy uses these sets
-//! to tell where an error may only mean that a new permission or resource is not visible yet.
+//! AWS is eventually consistent: it takes some seconds until all services know a new role or policy. So an error may
+//! only mean that something new is not visible yet. The deploy (`lifecycle/apply.rs`) uses two sets to tell where:
+//! `with_new_permissions` for roles and policies (requirements P18 and P25), and `with_new_dependencies` for new
+//! resources of any type (requirement P29).
 
 use std::collections::BTreeSet;
 
@@ -12,7 +14,7 @@ use crate::address::ResourceAddress;
 use crate::name::ResourceType;
 use crate::resource_types::is_of_iam;
 
-/// Whether resources of this type give permissions.
+/// Whether resources of this type may give permissions, as an IAM role or an `AWS::S3::BucketPolicy` does.
 pub(crate) fn gives_permissions(type_name: &ResourceType) -> bool {
     is_of_iam(type_name) || type_name.ends_with("Policy")
 }

@@ -88,17 +88,16 @@ impl Planner<'_> {
         has_steps_inside: bool,
     ) -> Result<Option<Step>> {
         // Evaluating the properties and outputs below sets this cell if they use a value that an earlier step may
-        // change. It is cleared first, so that `may_change` does not see what an earlier evaluation has set.
+        // change. It is cleared first, because an earlier evaluation may have set it.
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.tree.properties(address, self.value_sources())?.preview();
         let outputs = self.tree.attributes(&address.nested_stack(), self.value_sources())?;
+        let uses_value_that_may_change = self.planned_values.likelihood_of_used_values.get().is_some();
 
         // This is `None` if any output is not known yet.
         let known_outputs: Option<Map<String, Value>> =
             outputs.into_iter().map(|(name, value)| Some((name, value.stored().ok()?))).collect();
-        let may_change = has_steps_inside
-            || known_outputs.is_none()
-            || self.planned_values.likelihood_of_used_values.get().is_some();
+        let may_change = has_steps_inside || known_outputs.is_none() || uses_value_that_may_change;
 
         // A nested stack that an earlier run began and did not finish still has to be created.
         let state = self.record.resource(address).filter(|state| !state.is_unfinished());
@@ -154,10 +153,13 @@ pub(super) fn steps_waiting_for_deletes(
     resources_to_delete: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
     replaced: ReplacedResources,
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
+    // This adds the steps that a recorded dependency stands for. The last of them is the step whose id is the
+    // dependency's address, which is added whether or not the plan has such a step.
     let add_dependency = |dependency: ResourceAddress, deleted_later: &mut Vec<ResourceAddress>| {
         for (step_id, (address, _)) in resources_to_delete {
             let is_replaced_dependency = replaced == ReplacedResources::Included && address == dependency;
-            if address.is_inside(&dependency) || is_replaced_dependency {
+            let is_in_nested_dependency = address.is_inside(&dependency);
+            if is_in_nested_dependency || is_replaced_dependency {
                 deleted_later.push(step_id.clone());
             }
         }

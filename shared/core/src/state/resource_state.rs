@@ -487,7 +487,8 @@ impl ResourceState {
         Some(state)
     }
 
-    /// Notes that the run with this nonce could not roll back what a failed update may have changed.
+    /// Notes that the run with this nonce could not roll back what a failed update may have changed. This does nothing
+    /// if no failed update is on record.
     pub fn note_failed_rollback(&mut self, nonce: &str) {
         self.change_cdkd_metadata(|cdkd| {
             if let Some(attempted) = cdkd.attempted.get_mut() {
@@ -542,8 +543,8 @@ impl ResourceState {
 
     /// Returns the name that the next deploy can reuse if somebody has deleted the resource by hand.
     ///
-    /// A generated name is returned as `{type: name}`. A name from the template is returned under the key
-    /// [`GIVEN_NAME`], but only if the name is also the physical id.
+    /// A generated name is returned under its type, as in `{"AWS::S3::Bucket": "web-logs-1a2b"}`. A name from the
+    /// template is returned under the key [`GIVEN_NAME`], but only if the name is also the physical id.
     pub fn former_names(&self) -> Option<Value> {
         if let Some(name) = self.generated_name() {
             return Some(json!({ self.type_name(): name }));
@@ -564,8 +565,8 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.generation.set(Some(generation)));
     }
 
-    /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the
-    /// resource itself, or the parts of an expanded type.
+    /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the parts if
+    /// the state lists them, and otherwise the resource itself. Unlike `parts`, this derives none from the properties.
     pub fn cloud_control_parts(&self) -> Vec<(ResourceType, PhysicalId)> {
         if !self.lists_parts() {
             return vec![(self.type_name().to_owned(), self.id().to_owned())];
@@ -598,7 +599,7 @@ impl ResourceState {
         parts
     }
 
-    /// Lists the parts that exist. An empty list says that there are none.
+    /// Records the parts that exist. An empty list says that there are none.
     pub(crate) fn set_parts(&mut self, parts: Vec<Part>) {
         self.change_cdkd_metadata(|cdkd| cdkd.parts.set(Some(parts.into_iter().map(Field::Known).collect())));
     }
@@ -619,7 +620,7 @@ impl ResourceState {
         self.set_parts(parts);
     }
 
-    /// Lists the parts that another version of the resource state has.
+    /// Replaces the recorded parts with those of another version of the resource state.
     pub fn copy_parts(&mut self, other: &ResourceState) {
         self.set_parts(other.parts());
     }
@@ -630,6 +631,7 @@ impl ResourceState {
         for part in parts.iter_mut().filter(|part| part.identifier == identifier) {
             part.stale.set(Some(true));
         }
+        // A type that is not expanded has no parts. An empty list would say that nothing of the resource exists.
         if !parts.is_empty() {
             self.set_parts(parts);
         }

@@ -38,9 +38,9 @@ pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 /// Returns a text that identifies a resource in its region, and that stays the same through updates and moves.
 pub(crate) fn identity_of(state: &ResourceState) -> String {
     match state.origin() {
-        // The mark is the value of the tag by which a create recognizes its resource. For example, a table `orders` is
-        // deleted, and a later deploy creates another table `orders`. The two tables have the same fingerprint, but
-        // different marks.
+        // The mark is the value of the tag by which a create recognizes its resource. It is more exact than the
+        // fingerprint, which is a digest of the kind and name of a resource. If a table `orders` is deleted, and a
+        // later deploy creates another table `orders`, the two have the same fingerprint, but different marks.
         Some(Origin::Create { mark: Some(mark), .. }) => mark.clone(),
         _ => fingerprint(state),
     }
@@ -109,7 +109,8 @@ pub struct RollbackResources {
     /// them for a resource whose state has no origin, and so does not name the run that created it.
     #[serde(skip_serializing_if = "is_default")]
     pub created: BTreeSet<String>,
-    /// Whether resources of the rollback may have to move between its stacks.
+    /// Whether resources of the rollback may have to move between its stacks. The clean-up of the run then keeps an
+    /// order among the stacks: see `edges_of_leaving_stacks`.
     #[serde(skip_serializing_if = "is_default")]
     pub has_moves: bool,
 }
@@ -199,8 +200,10 @@ impl RollbackResources {
             return None;
         }
 
+        // The identity decides, so the resource is also found if it is a pending delete of another logical id.
         for (pending_address, state) in record.pending_resources() {
-            if self.had_at(address, state) && Taint::from_state(state).is_none() {
+            let is_tainted = Taint::from_state(state).is_some();
+            if self.had_at(address, state) && !is_tainted {
                 return Some(Earlier::Pending(pending_address, state));
             }
         }
@@ -280,7 +283,8 @@ impl RollbackResources {
         }
 
         // A custom resource must not empty a bucket that now stays.
-        if !warnings.is_empty() {
+        let is_any_certain_to_stay = !warnings.is_empty();
+        if is_any_certain_to_stay {
             companions::spare_data_of_surviving_targets(steps);
         }
         warnings
