@@ -1,6 +1,7 @@
 //! Reads, updates and deletes `AWS::Scheduler::Schedule` resources through the API of EventBridge Scheduler.
 //!
-//! Cloud Control identifies a schedule only by its name, and so finds only the schedules in the default group (requirement P23).
+//! Cloud Control can create a schedule in any group. But it identifies a schedule only by its name, and so finds only
+//! those in the default group (requirement P23). This module handles the schedules of all other groups.
 //!
 //! Sources: EventBridge Scheduler API Reference, `GetSchedule`, `UpdateSchedule` and `DeleteSchedule`; pulumi-aws-native issue 944.
 
@@ -67,6 +68,7 @@ impl Schedule {
     }
 }
 
+// These methods send no request to Cloud Control. They use only its SDK configuration, which has the credentials.
 impl CloudControl {
     /// Deletes a schedule. Succeeds if it does not exist.
     pub async fn delete_schedule(&self, schedule: &Schedule) -> ProviderResult<Progress> {
@@ -129,7 +131,8 @@ fn scheduler_endpoint(config: &SdkConfig) -> String {
     format!("https://scheduler.{region}.{url_suffix}")
 }
 
-/// Replaces the service's error code with the equivalent code of Cloud Control, because retries are decided by those codes.
+/// Replaces the service's error code with the equivalent code of Cloud Control, because retries are decided by those
+/// codes. A failure that is throttled or has an unknown outcome keeps its code, and `refused` sets a flag for it.
 fn with_cloud_control_code(mut failure: Failure) -> Failure {
     if is_missing(&failure) {
         "NotFound".clone_into(&mut failure.code);
@@ -144,6 +147,7 @@ fn is_missing(failure: &Failure) -> bool {
     failure.status == Some(404)
 }
 
+/// Reads only the message from the body of an error, which looks like `{"Message": "…"}`.
 fn parse_error_body(body: &[u8]) -> ErrorMetadata {
     let error: Value = serde_json::from_slice(body).unwrap_or_default();
     ErrorMetadata::builder().message(error["Message"].as_str().unwrap_or_default()).build()

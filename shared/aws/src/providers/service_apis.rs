@@ -1,5 +1,6 @@
 //! Sends requests directly to the APIs of AWS services, for the resource types that cdkd provisions without Cloud Control.
 //! `cdkd_core::direct_calls` decides which requests to send. This module serializes and signs them, usually with the role `cdkd-exec`.
+//! `carry_out` sends all requests of a create, update or delete. Other modules send single requests with `ask`.
 //!
 //! The services' SDK crates would take minutes to build, and add half a megabyte to the function. The few actions that are needed
 //! have simple parameters. A test checks these against the API models of the services.
@@ -71,7 +72,8 @@ impl ServiceApis {
     }
 
     /// Returns the APIs for a stack with a role of its own. If cdkd may not assume that role, this still succeeds, but
-    /// `check_may_change` then refuses every change.
+    /// `check_may_change` then refuses every change, and reads use the credentials of `self`. `function_config` has
+    /// the credentials of the Lambda function, with which the role is assumed.
     pub(crate) async fn for_stack(
         &self,
         function_config: &SdkConfig,
@@ -202,7 +204,8 @@ impl ServiceApis {
         StackDriver::new(&clients::retrying(&self.config, region), region, name)
     }
 
-    /// Sends one request in the protocol of its service.
+    /// Sends one request in the protocol of its service. In each case below, the first string is the name of the
+    /// service in its endpoint. The second is the API version for AWS Query, or the target prefix for AWS JSON.
     pub fn ask<'f>(
         &'f self,
         request: &'f ServiceRequest,
@@ -298,12 +301,14 @@ impl AssumedRole {
         let expires = DateTime::from_str(&credential_field("Expiration"), Format::DateTime);
         let expires = expires.ok().and_then(|time| SystemTime::try_from(time).ok());
         let token = Some(credential_field("SessionToken"));
+        // The SDK uses this label only to describe where credentials come from. It is the same for every role.
+        let provider_name = "cdkd-exec";
         Ok(Credentials::new(
             credential_field("AccessKeyId"),
             credential_field("SecretAccessKey"),
             token,
             expires,
-            "cdkd-exec",
+            provider_name,
         ))
     }
 }
@@ -547,7 +552,7 @@ async fn send_to_s3(config: &SdkConfig, region: &Region, request: &ServiceReques
     let (method, query) = route_of_s3(request.action)?;
     let config = config_for(request, config, region);
     let bucket = request.input["Bucket"].as_str().unwrap_or_default();
-    // All other parameters are in the body, under one element.
+    // Besides `Bucket`, the input has at most one parameter, such as `Tagging`. It is the root element of the body.
     let parameters = request.input.as_object().into_iter().flatten().filter(|(name, _)| *name != "Bucket");
     let body: String = parameters.map(|(name, value)| xml::write(name, value)).collect();
     let checksum = base64::engine::general_purpose::STANDARD.encode(Sha256::digest(&body));

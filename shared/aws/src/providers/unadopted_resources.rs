@@ -4,6 +4,9 @@
 //! Several resources share the proxy stack, so its status does not show the outcome of one call: `UPDATE_COMPLETE` may
 //! stem from the update of another resource. So each update writes a *mark*, derived from the call's client token, into
 //! the template. If the update fails, CloudFormation restores the earlier template, and the mark is gone.
+//!
+//! `send` begins an update or a delete, and returns a request token. `follow` polls with that token until the stack is
+//! idle. An update has then succeeded if its mark is in the template, and a delete if the resource is gone.
 
 use std::time::Duration;
 
@@ -29,6 +32,7 @@ use crate::references::stack_events::last_failure;
 use crate::{settings, system};
 
 /// The prefix of the request tokens of this provider: `remains|{operation}|{type}|{address}|{mark of the call}`.
+/// `remains` stands for a resource that remains in CloudFormation.
 const REQUEST_TOKEN_PREFIX: &str = "remains|";
 
 /// One unadopted resource.
@@ -60,6 +64,7 @@ impl CurrentStack {
         has_failed_rollback(self.status())
     }
 
+    /// Whether the template has the resource. Unlike `unadopted.has`, this ignores the edits that are not sent yet.
     fn has_in_template(&self, logical_id: &str) -> bool {
         self.template["Resources"].get(logical_id).is_some()
     }
@@ -116,7 +121,7 @@ impl UnadoptedResource<'_> {
     pub async fn send(&self, intent: &Intent, desired: &Value) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let call = Call { operation: *operation, type_name, address: self.address, mark: mark(client_token) };
-        let _turn = self.template_lock.lock().await;
+        let _template_guard = self.template_lock.lock().await;
         if *operation == Operation::Delete {
             let deletion_policy = "Delete";
             self.remove_from_template(deletion_policy).await?;
@@ -179,6 +184,7 @@ impl UnadoptedResource<'_> {
             // Neither edit changes a property, so no stack policy has to prevent a replacement.
             let denies_replacement = false;
             self.begin_update(&stack, denies_replacement).await?;
+            // The update that removes the resource has begun, and no other has to follow.
             if !stack.unadopted.has(logical_id) {
                 break;
             }
@@ -191,7 +197,7 @@ impl UnadoptedResource<'_> {
     /// Removes the resource from the stack, and retains it in AWS. This does nothing if the stack is no proxy stack, as
     /// when it is being released to CloudFormation.
     pub async fn remove_and_retain(&self) -> ProviderResult<()> {
-        let _turn = self.template_lock.lock().await;
+        let _template_guard = self.template_lock.lock().await;
         let Some(stack) = self.wait_until_idle().await? else { return Ok(()) };
         if !proxy::is_proxy(&stack.template) {
             return Ok(());
@@ -212,7 +218,7 @@ impl UnadoptedResource<'_> {
     /// Locks `template_lock`, and deletes the stack if nothing is left in it. A caller that holds `template_lock` already has to use
     /// `delete_if_empty`.
     pub async fn lock_and_delete_if_empty(&self) -> ProviderResult<()> {
-        let _turn = self.template_lock.lock().await;
+        let _template_guard = self.template_lock.lock().await;
         self.delete_if_empty().await
     }
 
@@ -384,7 +390,8 @@ impl UnadoptedResource<'_> {
         self.read_template(description).await
     }
 
-    /// Reads the template of a described stack. Returns `None` if the stack is gone.
+    /// Reads the template of a described stack. Returns `None` if the stack is gone. A template that is not JSON
+    /// becomes null, so its stack counts as no proxy stack and as having no resources.
     async fn read_template(&self, description: Value) -> ProviderResult<Option<CurrentStack>> {
         let response = match self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await {
             Ok(response) => response,
@@ -440,6 +447,8 @@ impl UnadoptedResource<'_> {
         response.map_err(|failure| refused(&failure, &self.action_description()))
     }
 
+    /// Returns an error of cdkd's own in the form of a failed request, so that callers handle both alike. `status` is
+    /// the HTTP status that such a request would have.
     fn refuse<T>(&self, status: u16, code: &str, message: &str) -> ProviderResult<T> {
         Err(refused(&Failure::new(status, code, message), &self.action_description()))
     }

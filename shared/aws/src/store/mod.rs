@@ -11,9 +11,10 @@
 //!   repeated a write that had succeeded (requirements L1, L13).
 //! - 404, in answer to `If-Match`: the object is gone.
 //!
-//! After versioning was enabled for a bucket, S3 may answer 404 for new objects for up to 15 minutes (S3 user guide, "Enabling
-//! versioning on buckets"). So an object of the state bucket is missing only if a listing does not show it
-//! either (requirement L17).
+//! After versioning was enabled for a bucket, S3 may answer 404 for new objects for up to 15 minutes (S3 user guide,
+//! "Enabling versioning on buckets"). Such an object is *hidden*. So an object of the state bucket is missing only if a
+//! listing does not show it either (requirement L17). `get`, `get_if_changed` and `get_listed_version` check that. The
+//! other reads, such as `head` and `range`, believe the first 404.
 
 pub mod buckets;
 pub mod catalog;
@@ -63,6 +64,8 @@ const HIDDEN_PAUSE: Duration = Duration::from_millis(25);
 /// How many times a change of a document is tried if other writers are faster.
 const CHANGE_TRIES: u32 = 5;
 const CHANGE_PAUSE: Duration = Duration::from_millis(50);
+/// The most keys that S3 accepts in one `DeleteObjects` request.
+const MAX_KEYS_PER_DELETE: usize = 1000;
 
 /// The objects of one account.
 pub struct Store {
@@ -216,6 +219,7 @@ impl Store {
 
     /// Whether a listing shows an object.
     pub async fn is_listed(&self, bucket: &str, key: &str) -> Result<bool> {
+        // The key serves as the prefix. It sorts before all longer keys, so a listing of one object is enough.
         let (listed, _) = request!(self.list(bucket, key, Some(1), None)).await.map_err(|failure| {
             bucket_error(failure, &format!("look for `{key}` in bucket `{bucket}`"), bucket)
         })?;
@@ -293,7 +297,7 @@ impl Store {
 
     /// Reads `length` bytes of an uploaded object from `offset`, or fewer at its end.
     ///
-    /// Fails with `RunDocumentChanged` if the object is gone or no longer has this `ETag`.
+    /// Fails with `RunDocumentChanged` if the object is gone, no longer has this `ETag`, or ends before `offset`.
     pub async fn range_of_upload(
         &self,
         bucket: &str,
@@ -549,16 +553,16 @@ impl Store {
 
     /// Permanently removes single versions of objects, given as keys and ids.
     pub async fn remove_versions(&self, bucket: &str, versions: &[(String, String)]) -> Result<()> {
-        for page in versions.chunks(1000) {
+        for page in versions.chunks(MAX_KEYS_PER_DELETE) {
             let to_delete = page.iter().map(|(key, version)| (key.clone(), Some(version.clone())));
             self.delete_versions(bucket, "", to_delete.collect()).await?;
         }
         Ok(())
     }
 
-    /// Deletes objects of a bucket without versions.
+    /// Deletes objects of a bucket without versioning. Unlike `delete_matching`, this has no condition.
     pub async fn remove_objects(&self, bucket: &str, keys: &[&str]) -> Result<()> {
-        for page in keys.chunks(1000) {
+        for page in keys.chunks(MAX_KEYS_PER_DELETE) {
             let to_delete = page.iter().map(|key| ((*key).to_owned(), None));
             self.delete_versions(bucket, "", to_delete.collect()).await?;
         }
@@ -584,7 +588,7 @@ impl Store {
                         to_delete.push((object.key, object.version));
                     }
                 }
-                to_delete.extend(page.markers.into_iter().map(|(marker, _)| marker));
+                to_delete.extend(page.markers.into_iter().map(|(marker, _is_current)| marker));
 
                 self.delete_versions(bucket, prefix, to_delete).await?;
                 after = page.next;

@@ -9,8 +9,14 @@
 //! `resolve` function runs it before a stack is deployed or destroyed. The `provision` function runs it for the exports
 //! that it withdraws later. `run/stack/references/intent.rs` has the changes of the records.
 //!
-//! A *producer* is a stack that exports a value, and a *consumer* one that imports it. The function `step` shows the order of
-//! the stages. A `check_…` method sends the reads of a stage, and the `judge_…` method evaluates their replies.
+//! A *producer* is a stack that exports a value, and a *consumer* one that imports it. `step` has these stages:
+//!
+//! 1. `write_intents` and `update_index` announce what the run will do.
+//! 2. `check_locks` and `check_records` find out whether the producers still have the values that the run imports.
+//! 3. `check_owners` finds out whether the export names that the run claims are free.
+//! 4. `scan` looks for the stacks that use what the run removes or changes.
+//!
+//! In the stages 2 and 4, these methods send the reads, and a `judge_…` method evaluates the replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +58,7 @@ impl StackIntent {
         self.export_loss == ExportLoss::All || !self.deleted.is_empty()
     }
 
+    /// Whether the stack is destroyed. A deploy always has `ExportLoss::Some`, even if it takes nothing away.
     fn is_destroy(&self) -> bool {
         matches!(self.export_loss, ExportLoss::All | ExportLoss::Nothing)
     }
@@ -191,6 +198,7 @@ impl Machine for Handshake {
         let refusal = match self.state.clone() {
             State::Starting => return self.write_intents(now),
             State::WritingIntents => return self.update_index(&replies, now),
+            // The index is only a hint, so the replies to its updates are not checked.
             State::UpdatingIndex => return self.check_locks(now),
             State::CheckingLocks => match self.judge_locks(replies) {
                 Ok(()) => return self.check_records(now),
@@ -200,6 +208,7 @@ impl Machine for Handshake {
                 Ok(()) => return self.check_owners(now),
                 Err(error) => error,
             },
+            // If another stack has a claimed name, the reply itself is the failure.
             State::CheckingOwners => match all(replies) {
                 Ok(_) => return self.scan(now),
                 Err(error) => error,
@@ -260,7 +269,7 @@ impl Handshake {
             }
         }
 
-        if let Err(error) = first_failure(replies) {
+        if let Err(error) = fail_preferring_retryable(replies) {
             return self.roll_back(error, now);
         }
         self.enter_state(State::UpdatingIndex, effects, now)
@@ -272,7 +281,7 @@ impl Handshake {
 
     /// Reads the lock of each producer, before `check_records` reads its record. Other tools, such as the npm tool
     /// `cdkd`, do not write their intent into the record. So only the lock shows that such a tool is destroying the
-    /// producer.
+    /// producer. For a stack that is only read with `Fn::GetStackOutput`, the lock of a destroy by cdkd counts too.
     fn check_locks(self, now: Timestamp) -> Next<Self> {
         let effects = self.sources().map(|source| Effect::ReadLock(root_stack_of(&source.key))).collect();
         self.enter_state(State::CheckingLocks, effects, now)
@@ -393,6 +402,7 @@ impl Handshake {
             }
         }
 
+        // These refusals come after the loop, so that one error can cover several stacks.
         refuse_destroy(&scans_of_destroyed)?;
         let refusals =
             dependents_by_stack.iter().filter_map(|(key, dependents)| dependents.refuse(key).err());
@@ -432,8 +442,9 @@ impl Handshake {
     /// The plan of the run may also keep a removed export until the clean-up, for a consumer that is deployed later.
     /// Such a *held* export is not in `lost`.
     fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], consumer_scan: Scan) -> Result<()> {
-        let blocking = consumer_scan
-            .without(|consumer| self.is_in_run(consumer) && !is_no_longer_exported(&consumer.export, lost));
+        let is_blocking =
+            |consumer: &Consumer| !self.is_in_run(consumer) || is_no_longer_exported(&consumer.export, lost);
+        let blocking = consumer_scan.without(|consumer| !is_blocking(consumer));
         scan::refuse(key, &blocking, scan::Intent::Withdraw(lost))
     }
 
@@ -456,7 +467,7 @@ impl Handshake {
 
     /// Puts the exports into the index again, after the records are back as they were.
     fn restore_index(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
-        if let Err(rollback_error) = first_failure(replies) {
+        if let Err(rollback_error) = fail_preferring_retryable(replies) {
             return Next::failed(rollback_error);
         }
         let effects = self.stacks_with_intent.iter().cloned().map(Effect::Index).collect();
@@ -469,9 +480,9 @@ fn is_no_longer_exported(name: &ExportName, lost: &[Withdrawal]) -> bool {
     lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
 }
 
-/// Fails if one of the replies is a failure. A retryable failure takes precedence over an earlier one that is not
-/// retryable, so that the whole handshake is tried again.
-fn first_failure(replies: &[Reply]) -> Result<()> {
+/// Fails if one of the replies is a failure. Unlike `all`, which returns the first failure, this prefers a retryable
+/// one, so that the whole handshake is tried again.
+fn fail_preferring_retryable(replies: &[Reply]) -> Result<()> {
     let mut first = None;
 
     for reply in replies {

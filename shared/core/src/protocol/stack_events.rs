@@ -75,7 +75,8 @@ impl StackEvent {
         self.resource_status.ends_with("_FAILED") && !is_cancelled
     }
 
-    /// Whether the failure of a resource belongs to the operation itself, and not to its rollback or clean-up.
+    /// Whether the failure of a resource counts for the operation itself. Only the status decides: a change deletes
+    /// resources only in its rollback or clean-up, so a failed delete does not count for it.
     fn is_failure_of(&self, operation: StackOperation) -> bool {
         let is_failed_delete = self.resource_status == "DELETE_FAILED";
         match operation {
@@ -99,6 +100,9 @@ impl StackEvent {
 }
 
 /// Returns the events that say why the last operation has failed, the first failure first. In `events`, the newest comes first.
+///
+/// These are the failures of resources in the operation itself. If there are none, it is the reason of the stack. If
+/// that is missing too, they are the failures in the rollback or clean-up.
 pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackEvent> {
     let mut failed_resources = Vec::new();
     let mut failed_stack = None;
@@ -121,6 +125,7 @@ pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackE
                 failed_in_rollback_or_clean_up.insert(0, event);
             }
         } else if event.is_failed_stack() {
+            // An older event replaces a newer one, so the first reason of the operation is kept.
             failed_stack = Some(event);
         }
     }

@@ -48,8 +48,9 @@ pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
 }
 
 /// Creates the properties of a request: `{"ResourceProperties": …, "OldResourceProperties": …}`. Each scalar
-/// becomes a string, as in the requests of CloudFormation, and a dynamic reference to a secret stays as it is
-/// (`docs/contributing/decisions/secrets.md#handlers-resolve-dynamic-references-themselves`). Only an update has `old` properties.
+/// becomes a string, as in the requests of CloudFormation. A dynamic reference stays as it is if the handler can
+/// resolve it (`docs/contributing/decisions/secrets.md#handlers-resolve-dynamic-references-themselves`). Only an update
+/// has `old` properties.
 pub fn body(properties: &Node, old: Option<&Node>) -> Node {
     let mut body = IndexMap::from([("ResourceProperties".to_owned(), in_handler_form(properties))]);
     if let Some(old) = old {
@@ -88,10 +89,12 @@ fn with_references(text: &Text) -> Text {
 }
 
 fn can_handler_resolve(secret: &Secret) -> bool {
-    let is_in_account_and_region_of_stack = *secret == Secret::own(secret.token.as_str());
-    // `is_in_attribute_store` means that the secret is in an attribute store, where cdkd keeps what handlers have returned.
+    // `Secret::own` sets only the token. A secret of another account or region, or one that AWS has generated, has more
+    // fields set, and so differs from it.
+    let is_plain_reference = *secret == Secret::own(secret.token.as_str());
+    // An attribute store is where cdkd keeps the secret values that handlers have returned.
     let is_generated_by_handler = is_in_attribute_store(secret);
-    is_in_account_and_region_of_stack && !is_generated_by_handler
+    is_plain_reference && !is_generated_by_handler
 }
 
 /// Returns the `ServiceTimeout` of a custom resource in seconds.
@@ -130,12 +133,13 @@ pub fn service_token(properties: &Value) -> Result<&str> {
 
 impl ResourceState {
     /// Returns the id of the handler's response from which the attributes of a custom resource come: the client token
-    /// of the call, or after `NoEcho` a text that also names the attribute store.
+    /// of the call, or `{token}@{attribute store}` after `NoEcho`. The record lacks the secret values of the response,
+    /// and cdkd finds them by this id.
     pub fn response_id(&self) -> Option<&str> {
         self.cdkd_metadata().answered.as_str()
     }
 
-    /// Copies the [response](Self::response) of another resource state.
+    /// Copies the `response_id` of another resource state.
     pub fn copy_response_id_from(&mut self, other: &ResourceState) {
         self.change_cdkd_metadata(|metadata| metadata.answered.clone_from(&other.cdkd_metadata().answered));
     }

@@ -25,6 +25,7 @@ use crate::template::parse_document;
 #[derive(Clone, Debug)]
 pub struct RevisionSource {
     key: RecordKey,
+    /// The state prefix of the installation, from which the object keys are built.
     prefix: String,
     location: Location,
 }
@@ -34,7 +35,7 @@ enum Location {
     /// The record names the revision, and only cdkd has changed the stack since.
     Stored(Digest),
     /// The record names no usable revision, so an earlier version of cdkd or another tool has deployed the stack last.
-    /// Only the earlier version of cdkd has left kept templates.
+    /// Only the objects show which: the earlier version has left kept templates, and `read` fails if they are missing.
     KeptTemplates(KeptTemplates),
     /// The stack has no revision. The text is the reason for the error message.
     Nowhere(&'static str),
@@ -203,8 +204,9 @@ impl Location {
 /// Whether the revision that the records name still describes them. A record whose checksum does not match was written by another tool
 /// or an earlier cdkd, which do not update the revision.
 fn is_revision_trusted(records: &BTreeMap<&StackPath, &Record>) -> bool {
+    let do_all_checksums_match = records.values().all(|record| record.is_intact());
     // Only the simulation switches safeguards off.
-    records.values().all(|record| record.is_intact()) || !Safeguard::VerifyChecksum.is_on()
+    do_all_checksums_match || !Safeguard::VerifyChecksum.is_on()
 }
 
 /// Whether `revision` has the template of the parent of a nested stack, and that template declares the nested stack.
@@ -221,7 +223,7 @@ pub fn means_no_usable_revision(error: &Error) -> bool {
 }
 
 /// Whether an object in the [folder](RecordKey::templates) of a stack, or of one nested in it, can be deleted once these records
-/// are stored.
+/// are stored. That is every object but the current revision and the templates of failed deploys.
 ///
 /// Nothing is obsolete while the records have no valid revision, because a scrub may then need the old templates to
 /// learn which secrets to look for.

@@ -58,6 +58,7 @@ impl Rollback<'_> {
             );
         }
 
+        // A resource that the run has added has no earlier state to compare with.
         let before = step.before.as_ref()?;
         let Some(current) = self.engine.resource(address) else {
             return Some(format!("was `{}`, which is gone", before.id()));
@@ -78,6 +79,7 @@ impl Rollback<'_> {
                  resource had when it was imported"
             ));
         }
+        // A generator is a property such as `GenerateSecretString`. A change of it makes AWS generate a new value.
         if changed_generator(before, &current).is_some() {
             return Some(
                 "keeps its newly generated value. Secrets Manager has the earlier value as the version \
@@ -124,10 +126,10 @@ fn has_error_about(address: &ResourceAddress, errors: &[Error]) -> bool {
 }
 
 /// Returns a property that an imported resource had with an unknown value, and that the run has set.
-fn overwritten_since_import<'s>(before: &'s ResourceState, now: &ResourceState) -> Option<&'s str> {
+fn overwritten_since_import<'s>(before: &'s ResourceState, current: &ResourceState) -> Option<&'s str> {
     // A successful update leaves no deviation on record. So if AWS may still deviate, the run has not overwritten the
     // properties.
-    if !before.is_imported() || now.may_deviate() {
+    if !before.is_imported() || current.may_deviate() {
         return None;
     }
 

@@ -46,7 +46,7 @@ pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
     recorded
 }
 
-/// Returns the [`attributes`] of a resource if its identifier contains all of them.
+/// Returns the [`attributes`] of a resource if its identifier contains all of them. The resource then need not be read.
 pub(crate) fn attributes_of_identifier(
     schema: &TypeSchema,
     identifier: &PhysicalId,
@@ -56,7 +56,8 @@ pub(crate) fn attributes_of_identifier(
     is_complete.then(|| attributes(schema, &model))
 }
 
-/// Returns the properties that can be derived from the identifier of a resource.
+/// Returns the properties that can be derived from the identifier of a resource. For example, the identifier `a|r` of
+/// an `AWS::ApiGatewayV2::Route` gives `{"ApiId": "a", "RouteId": "r"}`.
 pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) -> Value {
     let names = schema.primary_identifier.iter().map(|path| path.top().to_owned());
     Value::Object(names.zip(schema.split_identifier(identifier).map(Value::from)).collect())
@@ -93,7 +94,8 @@ pub(super) enum RetryReason {
     No,
 }
 
-/// Words that indicate missing permissions. Each service phrases this differently.
+/// Words that indicate missing permissions. Each service phrases this differently. The words are broad, so they count
+/// only if the run has changed a role or policy that the resource uses (`RetryReason::IamPropagation`).
 const PERMISSION_WORDS: &[&str] = &[
     "access",
     "assume",
@@ -114,7 +116,8 @@ const PERMISSION_WORDS: &[&str] = &[
 ];
 
 /// Phrases that indicate that a service does not see a new role or permission yet. terraform-provider-aws retries after
-/// such messages too.
+/// such messages too. Unlike `PERMISSION_WORDS`, they count even if the run has changed no permissions
+/// (`RetryReason::ForeignIamPropagation`).
 const UNSEEN_ROLE_PHRASES: &[&str] = &[
     "cannot assume",
     "cannot be assumed",
@@ -208,6 +211,7 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
         {
             RetryReason::ResourcePropagation
         }
+        // These codes are final, even if the message has one of the phrases that the cases below look for.
         "AlreadyExists" | "NotFound" => RetryReason::No,
         _ if is_inactive_function(code) => RetryReason::InactiveFunction,
         _ if call.is_delete && says_in_use(&message) => RetryReason::InUse,
@@ -254,7 +258,8 @@ fn lacks_permissions(message: &str, acting_role: &str) -> bool {
     !names_caller(message, acting_role) && contains_any(message, PERMISSION_WORDS)
 }
 
-/// Whether access was denied to the calling role itself, and not to a role that the service tried to use.
+/// Whether access was denied to the calling role itself, and not to a role that the service tried to use. A direct call
+/// that is denied in this way may be repeated through Cloud Control.
 pub(crate) fn is_denied_to(acting_role: &str, code: &str, message: &str) -> bool {
     code == "AccessDenied" && names_caller(message, acting_role)
 }
@@ -343,6 +348,7 @@ fn hint_for_failure(
         "InvalidRequest" | "ValidationException" => {
             "AWS rejected the request; correct what its message names, and try again"
         }
+        // The codes `Handler…` are cdkd's own, and describe the failures of custom resources.
         "HandlerNotAsked" if operation == Operation::Delete => &format!(
             "cdkd could not invoke the custom resource's provider; deploy the provider again. To destroy the \
              whole stack but leave this resource behind, run {destroy_but_retain}"
