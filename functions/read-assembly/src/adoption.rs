@@ -56,7 +56,7 @@ pub(crate) async fn read_stacks(
     input: &DeployInput,
     region: &Region,
 ) -> Result<(Descriptions, Adoption)> {
-    let mut stacks = BTreeMap::new();
+    let mut descriptions = BTreeMap::new();
     let mut adoption = Adoption::default();
     let found_stacks = find_stacks(invocation, input, region, &mut adoption).await?;
 
@@ -91,7 +91,7 @@ pub(crate) async fn read_stacks(
 
                 // The time lets a later step notice that somebody has updated the stack since.
                 let last_update = stack.last_update;
-                stacks.insert(key, *stack);
+                descriptions.insert(key, *stack);
                 (Some(last_update), kept_outputs)
             }
             FoundStack::OnRecord { record, mut outputs, .. } => {
@@ -117,15 +117,15 @@ pub(crate) async fn read_stacks(
     // For example, a custom resource returns a random suffix for the name of a bucket. If the stack is later released
     // to CloudFormation, the custom resource would be created again, and return another suffix. So such custom
     // resources become `name_sources`, which stay in CloudFormation until they change.
-    add_name_sources(&stacks, &mut adoption.stacks);
+    add_name_sources(&descriptions, &mut adoption.stacks);
 
     // A dry run keeps its obstacles, and later adds the obstacles that only a plan shows. A real run fails with them
     // here, and so does a dry run that has no stack to plan.
-    let reports_obstacles_with_plan = run.dry_run && !stacks.is_empty();
+    let reports_obstacles_with_plan = run.dry_run && !descriptions.is_empty();
     if !reports_obstacles_with_plan {
         fail_on_obstacles(std::mem::take(&mut adoption.obstacles))?;
     }
-    Ok((stacks, adoption))
+    Ok((descriptions, adoption))
 }
 
 /// Reads the stacks that the input names. A stack that cannot be adopted is left out, and becomes an obstacle.
@@ -246,7 +246,7 @@ enum FoundStack {
     ToAdopt(Box<StackDescription>),
     /// An earlier run has put the stack on record.
     OnRecord {
-        /// The recorded ARNs of the stack and its nested stacks. CloudFormation may have deleted them already.
+        /// The recorded ARNs, first of the stack and then of its nested stacks. These stacks may be deleted already.
         ids: Vec<String>,
         record: Box<Record>,
         /// The names of the outputs. This is empty unless CloudFormation still has the stack with its resources.
@@ -421,11 +421,13 @@ async fn outputs_to_keep_of_recorded_stack(
     adopted_names: &[&str],
 ) -> Result<Vec<String>> {
     if !record.proxy().has_any() {
+        // The record asks for no proxy stack.
         return Ok(Vec::new());
     }
     let Some(stack) =
         invocation.cloudformation.describe_for_adoption(&key.region, key.stack.as_str()).await?
     else {
+        // CloudFormation no longer has the stack, so there is no output to keep.
         return Ok(Vec::new());
     };
 

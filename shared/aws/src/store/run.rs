@@ -51,6 +51,7 @@ const LONG_DOCUMENT_BYTES: usize = 30_000;
 #[derive(Default)]
 pub(crate) struct LongDocuments(RefCell<BTreeMap<&'static str, (Digest, AnyDocument)>>);
 
+/// A parsed document of any type. `cached` downcasts it to the type that belongs to its name.
 type AnyDocument = Rc<dyn Any>;
 
 /// The documents of one run.
@@ -110,6 +111,7 @@ impl RunsBucket {
     }
 }
 
+/// Returns the object name of one of several documents of a type. `part` tells them apart.
 fn part_name<D: Document>(part: &str) -> String {
     format!("{}-{part}.json", D::NAME)
 }
@@ -237,6 +239,7 @@ impl RunDocuments<'_> {
         }
 
         let object_key = self.run.document_key(RunConfig::NAME);
+        // A failed prefetch does no harm, because `read` tries again and reports the error.
         let Ok(body) = self.read_body(&object_key).await else { return };
         let config: Result<RunConfig> =
             run::read(&object_key, &body, self.run.documents.get(RunConfig::NAME));

@@ -49,11 +49,11 @@ const SUPPORTED_TARGET_FIELDS: &[&str] = &[
 
 fn create(calls: &mut Calls<'_>, rule: &Value) -> OrStop<Value> {
     check_target_fields(rule)?;
-    let bus_and_name = pick(rule, &["EventBusName", "Name"]);
+    let rule_key = pick(rule, &["EventBusName", "Name"]);
     // `PutRule` would silently overwrite a rule that somebody else has made. So an existing rule must have the tag of
     // this create.
     if let Some(existing) =
-        calls.try_call(Events.idempotent("DescribeRule"), Value::Object(bus_and_name), &[RULE_NOT_FOUND])?
+        calls.try_call(Events.idempotent("DescribeRule"), Value::Object(rule_key), &[RULE_NOT_FOUND])?
     {
         let input = json!({ "ResourceARN": existing["Arn"] });
         let tags = calls.call(Events.idempotent("ListTagsForResource"), input)?;
@@ -101,7 +101,9 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
     let (bus, name) = bus_and_name(arn)?;
     let input = json!({ "EventBusName": bus, "Rule": name });
     let targets = calls.try_call(Events.idempotent("ListTargetsByRule"), input, &[RULE_NOT_FOUND])?;
+    // `None` means that the rule is gone already.
     let Some(targets) = targets else { return Ok(()) };
+    // EventBridge refuses to delete a rule that still has targets.
     let ids: Vec<Value> = items(&targets, "Targets").iter().map(|target| target["Id"].clone()).collect();
     remove_targets(calls, bus, name, &ids)?;
     calls.call_tolerating(

@@ -16,6 +16,9 @@ use crate::schedule::Schedule;
 use crate::timestamp::{Timestamp, millis};
 
 /// What the steps of an invocation have done, and what they do now.
+///
+/// The *id* of a step is the address of its resource, with a number added for a pending delete (`Db#1`).
+/// `without_number` turns an id back into the address.
 #[derive(Default)]
 pub struct StepLog {
     /// The finished steps that had an effect.
@@ -23,7 +26,7 @@ pub struct StepLog {
     pub failed: RefCell<Vec<DoneStep>>,
     /// The schedule that is being carried out, or was carried out last.
     pub(super) schedule: RefCell<Schedule>,
-    /// What these steps are to do, by their ids.
+    /// What the steps of that schedule are to do, by their ids.
     planned: RefCell<BTreeMap<ResourceAddress, PlannedStep>>,
     /// The start times of the running steps, by their ids.
     running: RefCell<BTreeMap<ResourceAddress, Timestamp>>,
@@ -36,8 +39,7 @@ pub struct StepLog {
 }
 
 impl StepLog {
-    /// Stores what the steps of the next schedule are to do, by their ids. The id of a step is the address of its
-    /// resource, with a number added for a pending delete. `without_number` turns an id back into the address.
+    /// Stores what the steps of the next schedule are to do, by their ids.
     pub(super) fn set_planned_steps<S: Into<PlannedStep>>(
         &self,
         steps: impl IntoIterator<Item = (ResourceAddress, S)>,
@@ -47,16 +49,15 @@ impl StepLog {
 
     /// Notes that a step starts. If an earlier invocation of this run has begun its call, the step has
     /// started then.
-    pub(super) fn start(&self, engine: &Engine<'_>, address: &ResourceAddress) {
-        let is_recovery =
-            self.planned.borrow().get(address).is_some_and(|step| step.operation == Work::Recover);
+    pub(super) fn start(&self, engine: &Engine<'_>, id: &ResourceAddress) {
+        let is_recovery = self.planned.borrow().get(id).is_some_and(|step| step.operation == Work::Recover);
         let open = engine.open_calls.borrow();
         // An *open* call has begun, but has no outcome in the journal yet. The open call of a recovery step belongs to
         // another run, so its time is ignored.
         let calls_of_step =
-            open.iter().filter(|open| !is_recovery && open.intent.address == address.without_number());
+            open.iter().filter(|open| !is_recovery && open.intent.address == id.without_number());
         let started_at = calls_of_step.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
-        self.running.borrow_mut().insert(address.to_owned(), started_at);
+        self.running.borrow_mut().insert(id.to_owned(), started_at);
     }
 
     /// Adds a step to `done`, with the work that it `did`, or to `failed` if that is `None`. The entry takes over the
@@ -104,7 +105,7 @@ impl StepLog {
         }
     }
 
-    /// Notes that a step waits until AWS has finished a change that nobody wants any more.
+    /// Notes that a step waits until AWS has finished an earlier change, such as that of a cancelled deploy.
     pub(super) fn begin_wait_for_service(&self, address: &ResourceAddress) {
         self.awaiting_service.borrow_mut().insert(address.to_owned());
     }
@@ -114,16 +115,16 @@ impl StepLog {
     }
 
     /// Returns a step to the schedule, because an attribute that it needs is not available yet.
-    pub(super) fn put_back(&self, address: &ResourceAddress) {
-        self.running.borrow_mut().remove(address);
-        self.schedule.borrow_mut().put_back(address);
+    pub(super) fn put_back(&self, id: &ResourceAddress) {
+        self.running.borrow_mut().remove(id);
+        self.schedule.borrow_mut().put_back(id);
     }
 
     /// Ends a step that had nothing to do or is postponed, without an entry in `done` or `failed`.
-    pub(super) fn skip(&self, address: &ResourceAddress) {
-        self.end_wait_for_service(&address.without_number());
-        self.running.borrow_mut().remove(address);
-        self.schedule.borrow_mut().mark_idle(address);
+    pub(super) fn skip(&self, id: &ResourceAddress) {
+        self.end_wait_for_service(&id.without_number());
+        self.running.borrow_mut().remove(id);
+        self.schedule.borrow_mut().mark_idle(id);
     }
 
     /// Adds a warning to those of a resource, unless it is there already.
@@ -144,8 +145,8 @@ impl StepLog {
         !running.is_empty() && running.keys().all(|id| ids.contains(id))
     }
 
-    pub(super) fn has_warning(&self, address: &ResourceAddress) -> bool {
-        self.warnings.borrow().contains_key(&address.without_number())
+    pub(super) fn has_warning(&self, id: &ResourceAddress) -> bool {
+        self.warnings.borrow().contains_key(&id.without_number())
     }
 
     /// Says how far the steps are.

@@ -58,7 +58,7 @@ impl Engine<'_> {
     pub(super) async fn route_update(&self, update: &Update<'_>) -> Result<End> {
         let Update { target, state, patch, .. } = update;
         let id = target.address;
-        // Only `patch_first` sends a patch that may fall back to a temporary stack. The patches that are sent from here never do.
+        // `has_fallback` says whether a temporary stack may follow a refused patch. Only `patch_first` allows that.
         let has_fallback = false;
 
         let before = target.comparable_properties(state);
@@ -130,6 +130,8 @@ impl Engine<'_> {
         } else {
             let end = self.send_patch(update, has_fallback).await;
             match (end, self.take_refused_patch(address)) {
+                // These are the error codes of cdkd, not of AWS. Another code means that something else has failed
+                // after the refusal was stored.
                 (Err(error), Some(refusal)) if error.code() == refusal.code() => error,
                 // The patch has succeeded, is still running, or has failed with an error that allows no fallback.
                 (end, _) => return end,
@@ -196,6 +198,7 @@ impl Engine<'_> {
                 update_route::irremovable(&target.schema, state.properties(), &target.desired);
             after.change_cdkd_metadata(|metadata| metadata.residue.set_items(irremovable_properties));
         }
+        // If both templates have the same properties, CloudFormation would have nothing to update.
         if schema::changed(target.type_name(), &before, &target.placeholders.stored(&desired)).is_empty() {
             return self.change_record(vec![put(target.address, after)]).await.map(Attempt::Sent);
         }
@@ -206,7 +209,7 @@ impl Engine<'_> {
         let request = Request { identifier: Some(identifier), ..request };
         match self.call_provider(ProviderKind::TemporaryStack, request, Some(state)).await {
             Err(error) if is_failed_import(&error) => {
-                // The reason follows the error code in the message.
+                // `failed_call` writes `could not update …: {code}: {message}`, so `reason` begins with `: `.
                 let reason = error.message().rsplit(CANNOT_IMPORT).next().unwrap_or_default();
                 Ok(Attempt::Impossible(format!("its import failed{reason}")))
             }
@@ -223,6 +226,7 @@ impl Engine<'_> {
         delete: &DeleteWithTemplate,
     ) -> Result<End> {
         let Some(live) = self.live_model(state, &self.identifier(state)).await? else {
+            // The resource is gone already. `then` has the changes of the record that follow a successful delete.
             return self.change_record(ordinary_delete.then).await;
         };
 
@@ -282,26 +286,26 @@ impl Engine<'_> {
         live: &Value,
     ) -> Result<TemplateProperties, String> {
         let Update { target, state, patch, .. } = update;
-        // `as_in_aws` describes the resource as it is in AWS. `copy_live_changes_into` copies the values that differ from the record into `desired`.
         let as_in_aws = import_template::before_update(&target.schema, state, &target.desired, live)?;
 
-        // `copy_live_changes_into` skips the patched properties. All others have to keep their live values, because the plan names no change of them.
+        // The plan names no change of the properties outside of the patch, so they have to keep their values in AWS.
+        // Where these values differ from the record, they are copied into `desired`.
         let patched_names: Vec<String> = patch.iter().filter_map(schema::patched_property).collect();
         let mut desired = target.body.clone();
         as_in_aws.copy_live_changes_into(&mut desired, &patched_names);
         let mut before = as_in_aws.properties;
 
         // A value that AWS cannot lower again stays as it is in both templates.
-        let mut possible_operations = patch.clone();
-        self.drop_irreversible(target, state, live, &mut possible_operations);
+        let mut applicable_patch = patch.clone();
+        self.drop_irreversible(target, state, live, &mut applicable_patch);
         for operation in patch {
             let Some(name) = schema::patched_property(operation) else { continue };
-            if !possible_operations.contains(operation) {
+            if !applicable_patch.contains(operation) {
                 before[&name] = live[&name].clone();
                 desired[&name] = live[&name].clone();
             } else if operation["op"] == "add" && desired.get(&name).is_none() {
-                // The patch resets a removed property to its default. The template has to set that default too, because the resource
-                // handler would otherwise keep the old value.
+                // This `add` resets a removed property to its default. The template has to set that default too,
+                // because the resource handler would otherwise keep the old value.
                 desired[&name] = operation["value"].clone();
             }
         }

@@ -5,6 +5,9 @@
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
 //! that would be safe. With one too few, a producer is deleted under a live consumer (requirement E5).
 //!
+//! Beside the lists, the record says which *values* the stack may have: `holds` for imports, and `readValues` for
+//! `Fn::GetStackOutput`. [`record_imports`] keeps them in step with the lists.
+//!
 //! Suppose that a function no longer imports the name of a table. A deploy saves the record in three ways:
 //!
 //! - While resources are changing (`Save::Midway`), entries and values are only added.
@@ -52,7 +55,8 @@ impl Reads {
     /// Returns the reads on record.
     ///
     /// # Errors
-    /// Returns `InvalidState` for an element that does not have the documented form.
+    /// Returns `InvalidState` for an element of `imports`, `outputReads` or `cfnImports` that does not have the
+    /// documented form. If `cfnOutputReads` or `dependsOn` has such an element, that list counts as empty.
     pub fn from_record(record: &Record) -> Result<Self> {
         // `Record::reads` is generic: the type of the entries selects the list, such as `outputReads` for `OutputRead`.
         let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
@@ -211,7 +215,7 @@ fn update_lists(
 
 /// Records what the stack reads `now`, and keeps an earlier import only if one of the `users` was given its value. For
 /// example, a function no longer imports the name of a table, but its published version still has that name in its
-/// environment.
+/// environment. Unlike `update_lists`, this leaves `dependsOn` and `readValues` as they are.
 fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
     let imported_values = holds::combine(record, now, Some(users));
 
@@ -221,8 +225,9 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
         !is_still_imported && imported_values.get(name).is_some_and(|values| !values.is_empty())
     };
 
-    // `captured` starts with all imports on record. If the lists cannot be read, all their entries stay.
+    // The captured imports are a subset of those on record.
     let Ok(mut captured) = Reads::from_record(record) else {
+        // It is unknown which entries were captured, so all of them stay.
         return update_lists(record, now, Some(users), OldEntries::Keep);
     };
     captured.imports.retain(|import| is_only_captured(import.export()));

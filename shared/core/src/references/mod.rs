@@ -13,6 +13,10 @@
 //! [`extract`] and [`index`] are caches that avoid reading all records. [`proxy`] shares exports with stacks that
 //! CloudFormation manages, and [`foreign_readers`] finds out which outputs those stacks read.
 //!
+//! `imported` hands the found values to the template, and `planned_stacks` predicts those of stacks that the run has
+//! not deployed yet. `readers` and `read_values` track the uses of `Fn::GetStackOutput`. `edges` is the graph of the
+//! dependencies between stacks. `unadopted` edits the template for resources that an adoption leaves in CloudFormation.
+//!
 //! Nothing here accesses S3: functions get records, and return decisions and changed records.
 
 pub mod deleted;

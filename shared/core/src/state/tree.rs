@@ -58,7 +58,8 @@ pub fn merge(mut root: Record, nested: &BTreeMap<StackPath, Record>) -> Record {
     root
 }
 
-/// Returns the separate record of the stack at a path: `record`, with the resources and pending deletes that `merged` has for it.
+/// Reverses `merge` for the stack at a path. The result has the resources and pending deletes that `merged` has for
+/// that stack. All other fields, such as the outputs, come from `record`.
 pub fn extract(merged: &Record, path: &StackPath, mut record: Record) -> Record {
     let mut resources = IndexMap::new();
     for (address, state) in merged.resource_states() {
@@ -86,9 +87,9 @@ pub fn extract(merged: &Record, path: &StackPath, mut record: Record) -> Record 
 /// Removes the resource states and pending deletes of unreachable nested stacks. These stacks were retained, and their own records
 /// keep the entries.
 pub fn prune(record: &mut Record) {
-    let reachable = paths(record);
+    let reachable_paths = paths(record);
     let is_unreachable = |address: &ResourceAddress| {
-        address.ancestors().any(|ancestor| !reachable.contains(&ancestor.nested_stack()))
+        address.ancestors().any(|ancestor| !reachable_paths.contains(&ancestor.nested_stack()))
     };
 
     let unreachable: Vec<ResourceAddress> =
@@ -112,7 +113,8 @@ pub fn unfinished_stack_state(stack_id: &str) -> ResourceState {
     state
 }
 
-/// Returns the resources that were recorded before their create ended (requirement P30).
+/// Returns the resources that were recorded before their create ended, so that their dependents could start early
+/// (requirement P30). Nested stacks are left out, because their mark means something else (`unfinished_stack_state`).
 pub(crate) fn unfinished_resources(record: &Record) -> Vec<ResourceAddress> {
     record
         .resource_states()
@@ -121,7 +123,8 @@ pub(crate) fn unfinished_resources(record: &Record) -> Vec<ResourceAddress> {
         .collect()
 }
 
-/// Returns the resources that AWS was still creating when their run ended (requirement P31).
+/// Returns the resources that AWS was still creating when their run ended, such as a CloudFront distribution. Unlike
+/// with an unfinished resource, the run has chosen not to wait for the end of the create (requirement P31).
 pub fn stabilizing_resources(record: &Record) -> Vec<ResourceAddress> {
     record
         .resource_states()

@@ -27,6 +27,7 @@ use crate::state::{ResourceLocation, ResourceState};
 #[serde(default, rename_all = "camelCase")]
 pub struct Entry {
     pub execution: String,
+    /// Who has started the run, and from which commit, as the caller says.
     pub claims: Claims,
     /// The revision (templates and settings) that the run was to deploy. A stack that leaves the app has none.
     pub revision: Option<Digest>,
@@ -70,8 +71,8 @@ pub struct Moved {
 pub struct StoredEntry {
     #[serde(flatten)]
     pub entry: Entry,
-    /// The identities of the resources that the stack had after its last successful deploy, by their addresses. It is
-    /// `None` if the record did not show them reliably.
+    /// The resources that the run *found* in the stack, which are those of its last successful deploy. This maps each
+    /// address to the identity of the physical resource. It is `None` if the record did not show them reliably.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<ResourceIdentities>,
     /// What is to become of the resources that leave the stack. Each key is the identity of a resource, as in `found`.

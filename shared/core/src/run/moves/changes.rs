@@ -39,6 +39,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     let mut changes = new_nested_stacks(key, record, moves);
     changes.extend(displacements(key, record, moves));
 
+    // A rename within this stack counts as outgoing too.
     let outgoing: Vec<&Move> = moves.iter().filter(|moved| moved.leaves(key)).collect();
     if outgoing.is_empty() {
         return changes;
@@ -146,8 +147,10 @@ fn is_displaced(key: &RecordKey, moves: &[Move], address: &ResourceAddress, stat
     let wants_address = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.address() == address;
     let moves_it_away =
         |moved: &Move| moved.leaves(key) && moved.from.address() == address && is_same_resource(moved);
-    moves.iter().any(|moved| wants_address(moved) && !is_same_resource(moved))
-        && !moves.iter().any(moves_it_away)
+
+    let is_wanted_by_other_resource =
+        moves.iter().any(|moved| wants_address(moved) && !is_same_resource(moved));
+    is_wanted_by_other_resource && !moves.iter().any(moves_it_away)
 }
 
 /// Returns the changes that turn each displaced resource into a pending delete.
@@ -285,17 +288,17 @@ pub fn finish_reversed_moves(key: &RecordKey, record: &Record, reversed: &[Move]
     let mut changes = Vec::new();
     for moved in reversed.iter().filter(|moved| moved.enters(key)) {
         let address = moved.to.address().clone();
-        let is_moved_resource =
+        let has_arrival_to_clear =
             |state: &ResourceState| state.id() == moved.physical_id && state.arrival().is_some();
-        let Some(mut state) = record.resource(&address).filter(is_moved_resource) else { continue };
+        let Some(mut state) = record.resource(&address).filter(has_arrival_to_clear) else { continue };
         state.set_arrival(None);
         changes.push(Change::Put { address, state });
     }
 
     for (departure, to) in record.departures() {
-        let is_moved_resource =
+        let has_caused_departure =
             |moved: &Move| moved.leaves(key) && moved.to == to && moved.physical_id == departure.state.id();
-        if reversed.iter().any(is_moved_resource) {
+        if reversed.iter().any(has_caused_departure) {
             changes.push(Change::Forget(departure));
         }
     }

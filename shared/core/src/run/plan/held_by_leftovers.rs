@@ -56,7 +56,8 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
         // For each imported value, the record lists the fingerprints of the `resources` behind it, and the `users` of
         // the value. If the users are unknown (`None`), a leftover may be among them, so the value counts as held.
         for value in holds::on_record(record).into_values().flatten() {
-            if value.users.is_none_or(|users| users.iter().any(is_leftover_or_dependency)) {
+            let is_held = value.users.is_none_or(|users| users.iter().any(is_leftover_or_dependency));
+            if is_held {
                 held.extend(value.resources.into_keys());
             }
         }
@@ -66,6 +67,8 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
 
 /// Returns the leftovers that the run does not delete, together with their direct dependencies. The delete of such a
 /// leftover could lose data, and `--allow-data-loss` does not name it.
+///
+/// The dependencies are added here because `with_dependencies_and_ancestors` does not see those of a pending delete.
 fn remaining_leftovers(stack: &UnplannedStack) -> Vec<ResourceAddress> {
     let mut leftovers = Vec::new();
     for (address, state) in stack.record.resource_states().chain(stack.record.pending_resources()) {

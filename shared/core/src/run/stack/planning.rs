@@ -58,7 +58,8 @@ impl UnplannedStack {
 
     /// Returns the steps that turn the resources on record into those of the templates. Two kinds of existing resources
     /// are taken over instead of created: `adopted` are those of a CloudFormation stack that the run adopts as a whole,
-    /// and `existing` are single ones that the input imports.
+    /// and `existing` are single ones that the input imports. `imported` is unrelated to both: it has the values from
+    /// other stacks.
     fn plan_resources(&self, tree: &StackTree<'_>, imported: &Imported) -> Result<Plan> {
         let mut plan = stack_plan::build_with_options(
             tree,
@@ -76,6 +77,8 @@ impl UnplannedStack {
             stack_plan::check_adoption(tree, &self.record, imported, &plan, &adopted.resources)?;
         }
         stack_plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
+        // A *companion*, such as the custom resource of CDK's `autoDeleteObjects`, must not empty a resource that the
+        // stack keeps or has just taken over.
         stack_plan::removal::companions::spare_kept_targets(&mut plan, &self.record);
         plan.name_providers(&self.routing);
 
@@ -218,7 +221,9 @@ impl UnplannedStack {
         // the stack must not be skipped.
         let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
             && Expansion::any_is_outdated(tree);
-        let has_other_outputs = |(path, part): (&StackPath, &StackChanges)| match self.record_at(path) {
+        // Unlike `plan_outputs`, this compares with the record as it is stored. So an export that an interrupted run
+        // has withdrawn counts as a change, and is published again.
+        let has_changed_outputs = |(path, part): (&StackPath, &StackChanges)| match self.record_at(path) {
             Some(record) => {
                 part.listing.differs_from(&without_retired(record.clone(), self.exports_to_retire.keys()))
             }
@@ -230,7 +235,7 @@ impl UnplannedStack {
             || self.has_healed_attributes
             || self.has_extended_expiry
             || plan.retired != self.record.retired_exports()
-            || parts.iter().any(has_other_outputs)
+            || parts.iter().any(has_changed_outputs)
     }
 
     fn empty_record(&self, path: &StackPath) -> Record {
@@ -303,6 +308,7 @@ fn find_changing_outputs(
             evaluate(likelihood).map(|outputs| exports::output_entries(&outputs)).unwrap_or_default();
         let affected_keys: Vec<String> = listing.unknown_in(&listing_with_unknowns).cloned().collect();
         if affected_keys.is_empty() {
+            // The later rounds have only fewer unknown values, so they cannot affect an output either.
             break;
         }
 

@@ -56,7 +56,7 @@ pub struct ViewContext {
     pub settings: Vec<Difference>,
     /// The dates at which the stack expires, if they differ.
     pub expiry: Option<Difference>,
-    /// The deletion and replacement policies that change, by the ids of their resources.
+    /// The deletion and replacement policies that change, by the addresses of their resources.
     pub policies: BTreeMap<ResourceAddress, Vec<Difference>>,
     pub outputs: Vec<Published>,
     pub exports: Vec<Exported>,
@@ -64,12 +64,12 @@ pub struct ViewContext {
     pub importers: BTreeMap<String, Vec<String>>,
     /// The number of assets that a deploy publishes, or finds published.
     pub assets: usize,
-    /// The construct paths by the ids of the resources.
+    /// The construct paths, by the addresses of the resources.
     pub paths: BTreeMap<ResourceAddress, String>,
     /// The construct paths of the recorded resources of the run's stacks, by physical id and ARN.
     pub known: Rc<KnownResources>,
-    /// By the id of a step, its properties with the values that an update or a replacement of another resource may
-    /// change as unknown. They are used to find the permissions that the step may widen.
+    /// The properties of each step in the worst case, by the id of the step. Each value that an update or a replacement
+    /// of another resource may change is unknown in them. They show which permissions the step may widen.
     pub at_worst: BTreeMap<ResourceAddress, Value>,
     /// By the id of a step, the inputs that may change and so cause a check or a possible replacement. They are named by logical
     /// ids.
@@ -241,6 +241,7 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     // `step.policy` says what happens to the old resource of a replacement, or to a deleted resource. The view has it
     // only in the first case.
     let replacement_policy = if is_replaced || may_replace { step.policy } else { None };
+    // The delete of an old resource can have the same address as the step that the policies belong to.
     let policy_changes = if step.phase == Phase::Apply { context.policies.get(&step.address) } else { None };
     let nested_stack_path = step.address.stack();
     let hotfixes = context.hotfixes.get(&step.id).cloned().unwrap_or_default();

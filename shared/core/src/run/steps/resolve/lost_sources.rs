@@ -3,6 +3,10 @@
 //!
 //! If such a record is [lost](crate::revision::lost), its stack does not join the run, and the resources would be
 //! created a second time instead of being moved. The run is refused then.
+//!
+//! `refuse_lost_sources` in `resolve` checks each of the `regions_with_creates` in two ways. A mapping file names its
+//! source stacks (`listed_sources`). `--moves auto` names none, so any lost record of the same app counts
+//! (`source_apps`, `refuse_lost_of_apps`).
 
 use std::collections::BTreeSet;
 
@@ -57,6 +61,7 @@ pub fn source_apps(task: &DeployTask) -> BTreeSet<&str> {
 /// Fails with the first lost record that belongs to one of these apps.
 pub fn refuse_lost_of_apps(lost_records: &[LostRecord], apps: &BTreeSet<&str>) -> Result<()> {
     for lost in lost_records {
+        // The record itself is lost, so only its noncurrent version in S3 can name the app.
         let app = lost.restorable_version.as_ref().and_then(|record| record.deploy()?.app);
         if app.is_some_and(|app| apps.contains(app.name.as_str())) {
             return Err(lost.to_error());
