@@ -2,8 +2,8 @@
 //! the job, this checks the lock, loads the state record and assumes the stack's role. Afterwards it saves the record
 //! and the list of finished steps, even if the job has failed.
 //!
-//! `session.found` is the journal as earlier invocations have left it. `found.changes` are the journal's changes to the
-//! record, `found.open` are the AWS calls without an outcome, and `found.intents` counts the calls that were begun.
+//! `session.found_journal` is the journal as earlier invocations have left it. Its `changes` are those to the record,
+//! `open` has the AWS calls without an outcome, and `intents` counts the calls that were begun.
 
 use std::time::Duration;
 
@@ -83,8 +83,8 @@ async fn run_and_save(
 ) -> Result<SavedJob> {
     let documents = invocation.runs.documents(run);
     let mut records = session.read_records().await?;
-    // For example, a producer has failed before this stack has created anything. The rollback then needs neither the
-    // engine nor the stack's role.
+    // A rollback with nothing to undo ends here, without the engine and without the stack's role, which may not exist.
+    // For example, the producer that was to create the role has failed before this stack has created anything.
     if let Job::RollBack(rollback) = job
         && let Some(worked) = rollback.result_if_untouched(session, records.record.is_empty())
     {
@@ -115,13 +115,15 @@ async fn run_and_save(
     let working = run_cancellable(session, &engine, job, Box::pin(work(&engine, &host, &config, job, stack)));
     let worked = reporter.report_during_work(Box::pin(working)).await;
 
-    // The record is saved even if the job has failed, because the job may have created or deleted resources. The engine
-    // has changed only the copy in `context`, so the store gets that copy first.
+    // The record is saved even if the job has failed, because the job may have created or deleted resources. The store
+    // is the one that `AwsHost::new` has taken above. The engine has changed only the copy of the record in `context`,
+    // so the store gets that copy first.
     let mut records = host.exports.record_store.lock().await;
     records.record = context.record.borrow().clone();
 
-    // After early creates, the stack waits for its producers. In a failed run with early creates, the stacks wait for
-    // each other's rollbacks.
+    // If the stack has to wait next, nothing else reports its steps for a while, so its progress must be written now.
+    // It waits for its producers after early creates, for the rollbacks of other stacks in a failed run with early
+    // creates, and for its consumers after `AwaitsConsumers`.
     let waits_for_other_stacks = matches!(job, Job::CreateEarly(_) | Job::RollBack(_))
         || matches!(worked, Ok(Worked::AwaitsConsumers(_)));
     let saving = Box::pin(save(session, stack, &engine.log, &mut records));
@@ -143,10 +145,10 @@ async fn assume_and_record_role(
     job: &Job<'_>,
     records: &mut StackRecordStore,
 ) -> Result<Invocation> {
-    let Session { invocation, key, run, found_journal: found, .. } = session;
+    let Session { invocation, key, run, found_journal, .. } = session;
 
     if matches!(job, Job::Recover) {
-        let has_open_calls = !found.open.is_empty();
+        let has_open_calls = !found_journal.open.is_empty();
         let role = role::for_recovery(&records.record, has_open_calls);
         return invocation.acting_as(role.as_ref()).await;
     }
@@ -241,6 +243,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
 fn engine_settings(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> Settings {
     let Session { key, nonce, .. } = context.session;
     let invocation = &context.acting;
+    // The engine looks for the name of this role in a refusal, to recognize that the role lacks a permission.
     let role_arn = invocation.settings.exec_role.as_deref().unwrap_or_default();
     let role_name = role_arn.rsplit('/').next().unwrap_or_default();
     // A recovery finishes the calls of an earlier run, about which the options of this run say nothing.

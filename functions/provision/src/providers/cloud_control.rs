@@ -15,7 +15,10 @@ use crate::context::{Context, READ_LIMITER, limiter_for_changes};
 pub(crate) struct CloudControlProvider<'s>(pub &'s Context<'s>);
 
 impl CloudControlProvider<'_> {
-    /// Sends `intent`, the operation as the journal describes it. The inner error is a refusal by AWS.
+    /// Sends `intent`, which is either `call.intent` or its reduced copy from `without_done_removals`. `call` serves to
+    /// mask the response. The inner error is a refusal by AWS.
+    ///
+    /// Unlike `poll_progress`, this does not wait for the rate limiter. The engine does that (`Effect::WaitForTurn`).
     async fn send_once(&self, call: Sent<'_>, intent: &Intent) -> Result<ProviderResult<Progress>> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let cloud_control = &self.0.cloud;
@@ -47,7 +50,7 @@ impl CloudControlProvider<'_> {
             return None;
         }
         let Ok(Some(live_properties)) = self.0.read(Address::from_call(call, None)).await else {
-            // The resource is gone or cannot be read.
+            // The resource is gone or cannot be read, so `send` reports the original refusal.
             return None;
         };
 
@@ -61,6 +64,7 @@ impl CloudControlProvider<'_> {
         }
         Some(Intent {
             body: remaining_patch.into(),
+            // A client token stands for one request, so the reduced patch gets a token of its own.
             client_token: format!("{}-rest", call.intent.client_token),
             ..call.intent.clone()
         })

@@ -25,7 +25,7 @@ type Models = Vec<Option<Value>>;
 pub(crate) struct AdoptedResources<'r> {
     invocation: &'r Invocation,
     rates: CallRates,
-    /// The time that is kept free at the end of the invocation.
+    /// The time that is kept free at the end of the invocation, so that the survey can still be written.
     reserve: Duration,
 }
 
@@ -54,6 +54,7 @@ impl<'r> AdoptedResources<'r> {
             region: &key.region,
         };
 
+        // Only a schedule of EventBridge Scheduler has this, if it is in a group that Cloud Control does not look at.
         let schedule = Schedule::from_state(&read.state);
         let mut models = Vec::new();
         // Most resources have one part, but an `AWS::IAM::Policy`, for example, has one for each role.

@@ -90,6 +90,7 @@ pub async fn diagnose(
 
 /// Masks sensitive values, and returns the last lines of the text, shortened.
 fn last_lines(text: &str) -> Vec<String> {
+    // Without the pattern nothing could be masked, so nothing is shown.
     let Some(sensitive) = SENSITIVE.as_ref() else { return Vec::new() };
     // Only group 5 of `SENSITIVE` follows the masked value. A group that has not matched is empty.
     let text = sensitive.replace_all(text, format!("${{1}}${{2}}${{3}}${{4}}${{6}}{MASK}${{5}}"));
@@ -139,8 +140,9 @@ async fn describe_functions(sources: &impl Sources, region: &Region, handler_arn
     let mut functions = HandlerFunctions::default();
     let mut function_arn = handler_arn.to_owned();
     for _ in 0..MAX_FUNCTIONS {
-        // The response is cdkd's own summary of `GetFunction`. `Secrets` has the ARNs of the secrets and SSM parameters in the function's
-        // environment, and `OnEventFunction` has its variable `USER_ON_EVENT_FUNCTION_ARN`.
+        // The response is cdkd's own summary of `GetFunction`. `Secrets` has the ARNs of the secrets and SSM parameters
+        // in the function's environment. `OnEventFunction` has its variable `USER_ON_EVENT_FUNCTION_ARN`, in which the
+        // provider framework names the inner function.
         let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function_arn }));
         let configuration = &sources.ask(request, region).await.unwrap_or_default()["Configuration"];
         functions.log_groups.push(log_group(&function_arn, configuration));
@@ -252,6 +254,7 @@ impl Invocation {
         self.lines.iter().any(|line| line.replace('-', "").contains(request_id))
     }
 
+    /// Whether the handler has logged a request for any custom resource. Each request has a `LogicalResourceId`.
     fn logs_any_request(&self) -> bool {
         self.lines.iter().any(|line| line.contains("LogicalResourceId"))
     }
@@ -328,7 +331,12 @@ enum LogLine {
 }
 
 impl LogLine {
-    /// Reads a line in Lambda's text or JSON log format.
+    /// Reads a line in Lambda's text or JSON log format. Both of these lines start the invocation `8f5a`:
+    ///
+    /// ```text
+    /// START RequestId: 8f5a Version: $LATEST
+    /// {"type": "platform.start", "record": {"requestId": "8f5a"}}
+    /// ```
     fn classify(message: &str) -> Self {
         let structured: Value = serde_json::from_str(message).unwrap_or_default();
         if let Some(id) = invocation_id(message, &structured, "START RequestId: ", "platform.start") {

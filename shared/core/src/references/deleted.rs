@@ -2,7 +2,9 @@
 //! them.
 //!
 //! If a deploy replaces a queue, for example, an export with the ARN of the old queue refers to it.
-//! [`dependents`](super::dependents) uses this to find the stacks that would break.
+//! [`dependents`](super::dependents) uses this to find the stacks that would break. Two callers use it for resources
+//! that are not deleted: `run/moves/changes.rs` searches texts for a resource that moves, and `retired_exports.rs`
+//! finds the resources that an export refers to.
 //!
 //! Most exported values have a [`Provenance`], which lists the resources that the value was computed from. It
 //! identifies each physical resource by a *fingerprint*. If the provenance is missing or incomplete, the text of the
@@ -21,11 +23,13 @@ use crate::state::{Provenance, Provenances, Record, ResourceState};
 /// The physical resources that a run replaces or deletes in one stack and its nested stacks.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeletedResources {
-    /// The addresses whose current resource is replaced or deleted.
+    /// The addresses whose current resource is replaced or deleted. An expression in a template means the current
+    /// resource, so it is compared with these, and not with the addresses in `resources`.
     addresses: BTreeSet<ResourceAddress>,
     /// The current resources at those addresses, and old resources that an earlier run has not deleted yet.
     resources: Vec<DeletedResource>,
-    /// The stacks from which some of the resources have moved into this stack.
+    /// The stacks from which some of the resources have moved into this stack. They may have exported the resources, so
+    /// `dependents` searches their consumers too.
     pub(super) former_stacks: BTreeSet<StackName>,
     /// The exports of this stack that refer to a deleted resource, each with the address of that resource.
     pub(super) exports: BTreeMap<ExportName, ResourceAddress>,

@@ -4,6 +4,12 @@
 //! The key of an entry, `{time}~{kind}~{revision}~{run}.json`, names the revision that the stack had *before* the run. So a listing
 //! shows which revision a stack had at any time, whether the runs have succeeded, failed or died.
 //!
+//! For example, the first deploy of `Api`, a run named `r1`, leaves this object under the state prefix `cdkd`:
+//!
+//! ```text
+//! cdkd-templates/cdkd/Api/us-east-1/history/1700000000000~deploy~new~r1.json
+//! ```
+//!
 //! A run writes its entry before its first change. If that change is a move of resources, the run rewrites the entry
 //! under the same key when it starts to deploy the stack. It rewrites the entry once more if it rolls the stack back.
 
@@ -92,6 +98,7 @@ impl EntryKey {
     /// Returns the key in the state bucket.
     pub fn object_key(&self, stack: &RecordKey, prefix: &str) -> String {
         let Self { at, occasion, before, run } = self;
+        // The time is padded to a fixed width, so that the keys sort by it.
         format!("{}{at:013}~{occasion}~{before}~{run}.json", folder(stack, prefix))
     }
 
@@ -146,6 +153,7 @@ pub fn from_object_keys<'p>(object_keys: impl IntoIterator<Item = &'p str>, pref
     // Sorting the keys puts the entries of a stack in the order of their times.
     for object_key in object_keys.into_iter().collect::<BTreeSet<_>>() {
         let Some((stack, name)) = stack_and_object_name(object_key, prefix) else { continue };
+        // Unlike the other marker, this one is no part of a `History`, and alone it does not give a stack one.
         if name == FAILURE_MARKER_NAME {
             continue;
         }

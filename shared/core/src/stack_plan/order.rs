@@ -41,8 +41,10 @@ pub(crate) fn dependencies_first<Id: Clone + Eq + Hash + Borrow<str>>(
     }
 }
 
-/// Returns the length of the longest chain that waits for each id, itself included. `order` has dependencies
+/// Returns the duration of the longest chain that waits for each id, itself included. `order` has dependencies
 /// first, and `seconds` returns how long a single id takes.
+///
+/// For example, a function that takes 5 seconds needs a role that takes 2. The function weighs 5, and the role 7.
 pub fn weights(
     needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     order: &[ResourceAddress],
@@ -50,6 +52,7 @@ pub fn weights(
 ) -> HashMap<ResourceAddress, u64> {
     let mut weights: HashMap<ResourceAddress, u64> =
         order.iter().map(|id| (id.clone(), seconds(id))).collect();
+    // In reverse, an id comes after all that need it. So its weight is final when it is passed on to its own needs.
     for id in order.iter().rev() {
         let own_weight = weights.get(id).copied().unwrap_or(1);
         for need in needs.get(id).into_iter().flatten() {

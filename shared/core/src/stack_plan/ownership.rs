@@ -6,6 +6,13 @@
 //! - The identifier is [generated](is_generated), so no earlier resource can have had it.
 //! - The resource has the tags that cdkd has sent with the create, which are called its marks.
 //!
+//! Three functions answer different questions:
+//!
+//! - `has_generated_id`: can anybody else have chosen this identifier?
+//! - `ownership_by_tags`: what do the tags say about a resource that is about to be deleted or reused?
+//! - `is_provably_same`: is a leftover with data still the resource that an earlier run failed to delete? Here a name
+//!   never counts, but a stack id in a tag or a generated attribute does.
+//!
 //! A resource is *tainted* if a failed create may have left it in AWS. The *client token* identifies the create of a resource,
 //! and is the value of its mark `cdkd:token`.
 
@@ -143,6 +150,7 @@ pub(crate) fn has_generated_id(state: &ResourceState) -> bool {
         return true;
     }
 
+    // Only the schema says which parts of an identifier come from AWS, so without one there is no proof.
     let Some(schema) = schema::lookup(state.type_name()) else { return false };
     schema.provisionable() && is_generated(&schema, state.id(), state.properties())
 }
@@ -229,7 +237,7 @@ pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &s
     }
 
     // Otherwise only an id that AWS has generated is proof. Unlike `has_generated_id`, this does not accept a name that
-    // cdkd has generated.
+    // cdkd has generated, because AWS lets anybody give that name to a new resource.
     !is_named_by_cdkd(state) && is_generated(&schema, state.id(), state.properties())
 }
 

@@ -63,7 +63,9 @@ impl Engine<'_> {
     }
 
     /// Refuses to create a resource under a logical id whose earlier resource has moved to another stack, together with
-    /// its data. A departure for which `is_exempt` returns true is ignored.
+    /// its data. A departure does not count if its destination does not have the resource, or if `is_exempt` returns
+    /// true for it. `create` exempts a resource that a rollback does not want back. The reuse of a pending delete
+    /// exempts all resources but the one that it reuses.
     pub(crate) async fn check_departures(
         &self,
         address: &ResourceAddress,
@@ -91,6 +93,7 @@ impl Engine<'_> {
         if facts(state.type_name()).identity.is_attachment {
             return Ok(());
         }
+        // Each delete comes here, also that of a resource which has never moved.
         let Some(former_stack) = state.former_stack() else { return Ok(()) };
 
         let former_record = self.record_of_stack(&former_stack).await?;

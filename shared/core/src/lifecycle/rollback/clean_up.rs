@@ -68,6 +68,8 @@ impl Rollback<'_> {
         let unrestored_on_record =
             unrestored.iter().filter(|address| self.engine.resource(address).is_some());
         let still_needed = reachable(unrestored_on_record.flat_map(dependencies_of), dependencies_of);
+        // A dependency is matched by its address, so its pending deletes stay too. An unrestored resource is matched by
+        // the id of the step, so its pending deletes, whose ids have a number added, are still carried out.
         deletes.retain(|step| !still_needed.contains(&step.address) && !unrestored.contains(&step.id));
     }
 
@@ -90,6 +92,10 @@ impl Rollback<'_> {
         // Planning the delete of everything in that record gives the right order.
         let nothing_is_wanted = |_: &ResourceAddress| false;
         let mut deletes = stack_plan::deletes(&self.plan.key, &record_of_created, nothing_is_wanted)?;
+
+        // Those steps follow the policies of an ordinary delete, but a rollback has rules of its own. For example, it
+        // keeps an imported resource whatever its policy says. So each operation is chosen again. `delete_created` sees
+        // from it whether anything would be deleted in AWS.
         for step in &mut deletes {
             let is_deleted = match &step.before {
                 Some(state) if step.is_pending_delete() => stack_plan::is_deleted_by_policy(state),
@@ -172,28 +178,29 @@ impl Rollback<'_> {
     /// Deletes or retains the resource of a step, depending on how the run has got it.
     async fn try_delete(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
-        let id = &step.address;
-        self.fail_if_rollback_call_failed(id)?;
+        let address = &step.address;
+        self.fail_if_rollback_call_failed(address)?;
 
-        let Some(_locked) = engine.lock_and_recover(&engine.identities_of(id)).await? else {
+        let Some(_locked) = engine.lock_and_recover(&engine.identities_of(address)).await? else {
             return Ok(StepEnd::Unfinished);
         };
         let Some(mut recorded) =
             RecordedResource::from_delete_step(step).and_then(|planned| engine.latest_entry(&planned))
         else {
+            // The resource has already left the record.
             return Ok(StepEnd::Unchanged);
         };
 
         // `failed_delete` has the nonce of the run in which the delete has first failed. If that is this run, the
         // failure is reported again without another try.
         if recorded.state.failed_delete() == Some(self.nonce()) {
-            let message = format!("`{id}` ({}) left `{}` in AWS", step.type_name, recorded.state.id());
-            return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
+            let message = format!("`{address}` ({}) left `{}` in AWS", step.type_name, recorded.state.id());
+            return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", address));
         }
 
         // The resource is the current one of its logical id, which had none before the run.
         if !recorded.is_pending {
-            return self.roll_back_create(id, &recorded.state).await;
+            return self.roll_back_create(address, &recorded.state).await;
         }
 
         // A failed create has left the resource. It is deleted only if something proves that this stack has made it.
@@ -213,7 +220,7 @@ impl Rollback<'_> {
     }
 
     /// Rolls back a step whose logical id had no resource before the run. The resource is deleted only if the run has
-    /// created it, and no policy retains it.
+    /// created it, and no policy retains it. `restore` calls this too, for a resource that overrides an earlier one.
     pub(super) async fn roll_back_create(
         &self,
         address: &ResourceAddress,
@@ -273,7 +280,7 @@ impl Rollback<'_> {
         }
 
         // A resource with a retaining policy gets here too if its create has not finished, or if another entry of the
-        // record stands for the same physical resource.
+        // record stands for the same physical resource. `dispose` leaves such a shared resource in AWS for that entry.
         self.engine.dispose(&recorded, DeletionPolicy::Delete).await
     }
 

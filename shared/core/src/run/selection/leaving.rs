@@ -99,14 +99,17 @@ impl RunStacks {
             if self.members.contains_key(&key) {
                 continue;
             }
+            // The record of each emptied stack was asked for. If there is none, the stack has nothing to remove.
             let Some(record) = deployed.records.get(&key) else { continue };
 
             // A stack whose record names an app is left to `add_pruned`, which runs first. The app still has this empty
             // stack, so it may also be pruned if its record names no app.
             let is_pruned = input.prune && record.deploy().is_none_or(|deploy| deploy.app.is_none());
-            let after = self.app_stacks_in_stage(&stack.stage);
             let may_leave = is_pruned || input.moves.auto;
-            if after.is_empty() || !may_leave {
+            // A deploy removes stacks only in the stages that it deploys, and only after their other stacks.
+            let after = self.app_stacks_in_stage(&stack.stage);
+            let is_stage_deployed = !after.is_empty();
+            if !is_stage_deployed || !may_leave {
                 return Err(empty_template_error(stack));
             }
 
@@ -122,6 +125,7 @@ impl RunStacks {
 
             let leaving = LeavingStack { key: key.clone(), record: record.clone(), after };
             self.add_leaving(account, reason, vec![leaving])?;
+            // `add_leaving` has described the stack without its stage, but the app still says in which stage it is.
             if let Some(added) = self.selection.stacks.iter_mut().find(|added| added.key() == key) {
                 added.stage.clone_from(&stack.stage);
             }

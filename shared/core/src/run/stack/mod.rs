@@ -137,11 +137,14 @@ pub struct UnplannedStack {
     pub only_forgets: bool,
     /// The *retired* exports, which have left the template but stay for their consumers. The value lists the consumers.
     pub exports_to_retire: BTreeMap<ExportName, Vec<String>>,
-    /// When the run has locked its stacks.
+    /// When the run has locked its stacks, which is also the time of its history entries. It is `EPOCH` if the run has
+    /// locked nothing.
     pub begun_at: Timestamp,
-    /// Whether the history says that the deploy before this one has failed.
+    /// Whether the history marks the deploy before this one as failed. If the stack is unchanged, `prepare` lists it in
+    /// `failures_to_clear`.
     pub has_failed_deploy: bool,
-    /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any.
+    /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any,
+    /// because a real run finishes those calls before it plans.
     pub open_calls: BTreeSet<ResourceAddress>,
     /// Whether a repair has put the real values of attributes into `record`, where the stored record has masks. The
     /// apply then has to save the record, even if no resource changes.
@@ -165,6 +168,7 @@ impl UnplannedStack {
         seed: &str,
     ) -> Self {
         let on_record = found.root.is_some();
+        // `into_unplanned` replaces this with the routing that the installation and the input ask for.
         let routing = Routing {
             account: account.clone(),
             region: stack.inputs.key.region.clone(),
@@ -318,8 +322,8 @@ impl UnplannedStack {
     }
 
     /// Returns the record of the stack or nested stack at a path, as the starting point of the plan. It differs from
-    /// the stored record in two ways: [`with_withdrawn_exports_restored`] restores the exports that an interrupted run has withdrawn, and the
-    /// retired exports are left out.
+    /// the stored record in two ways: it has the exports again that an interrupted run has withdrawn
+    /// ([`with_withdrawn_exports_restored`]), and it lacks the retired exports.
     pub(crate) fn record_before_plan(&self, path: &StackPath) -> Option<Record> {
         self.record_at(path).map(|record| {
             without_retired(with_withdrawn_exports_restored(record), self.exports_to_retire.keys())
@@ -340,7 +344,8 @@ impl UnplannedStack {
             names_by_stack.push(ExportNames { key: path.record_key(self.key()), before, names });
         }
 
-        for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
+        let has_left_template = |path: &StackPath| tree.stack(path).is_err();
+        for path in self.nested.keys().filter(|path| has_left_template(path)) {
             names_by_stack.push(ExportNames {
                 key: path.record_key(self.key()),
                 before: self.record_before_plan(path),
@@ -364,10 +369,12 @@ impl UnplannedStack {
 
     /// Whether the record at a path already lists all that the stack will read from others.
     fn has_recorded_reads(&self, path: &StackPath, changes: &StackChanges) -> bool {
+        // Unreadable lists count as empty, so a stack that reads anything then does not skip the handshake.
         let recorded = match self.record_at(path) {
             Some(record) => imports::Reads::from_record(record).unwrap_or_default(),
             None => imports::Reads::default(),
         };
+        // `cfn_output_reads` needs no comparison of its own, because `output_reads` includes its entries.
         changes.reads.imports.is_subset(&recorded.imports)
             && changes.reads.output_reads.is_subset(&recorded.output_reads)
             && changes.reads.cfn_imports.is_subset(&recorded.cfn_imports)

@@ -1,7 +1,11 @@
 //! Decides what happens after a resource has failed in the step `apply`, in which the `provision` function creates,
 //! updates and replaces resources: whether the other resources go on, which error is reported, and whether the stack
 //! is rolled back.
+//!
+//! `OtherSteps` and `error_of_steps` also serve the clean-up, the rollback and the recovery, because all of them run
+//! their steps through `run_steps` in `lifecycle/steps.rs`.
 
+// These types are defined in `run/documents/done.rs`. This is their earlier path.
 pub use crate::compatibility::apply::{DoneStep, Work};
 use crate::error::{Code, Error, Result};
 use crate::run::cancellation;
@@ -38,12 +42,13 @@ pub fn ends_invocation(error: &Error) -> bool {
 /// What the other steps of the plan, one for each resource, do after one has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OtherSteps {
-    /// The running steps finish, and no other step starts.
+    /// The running steps finish, and no other step starts. An apply and a recovery use this.
     Stop,
     /// All steps go on except those that depend on the failed one, as in a delete of CloudFormation. If the
-    /// invocation runs out of time, the next one starts the remaining steps, and retries the failed one.
+    /// invocation runs out of time, the next one starts the remaining steps, and retries the failed one. The clean-up
+    /// and early creates use this.
     GoOn,
-    /// As `GoOn`, but the steps that depend on the failed one start too.
+    /// As `GoOn`, but the steps that depend on the failed one start too. A rollback restores resources this way.
     GoOnRegardless,
 }
 

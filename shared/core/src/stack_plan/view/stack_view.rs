@@ -34,6 +34,7 @@ pub struct StackView {
     /// The number of assets that a deploy publishes, or finds published.
     pub assets: usize,
     /// How many of the assets that the changed resources begin to use are already used by other deployed resources.
+    /// `new_assets` subtracts them, because they need not be published. It is `None` instead of 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reused_assets: Option<usize>,
     pub warnings: Vec<String>,
@@ -48,7 +49,8 @@ pub struct StackView {
     pub offered_moves: Vec<MoveView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ambiguous_moves: Vec<AmbiguousMove>,
-    /// The settings of the stack that change.
+    /// The settings of the stack that change, such as `{"path": "TerminationProtection", "before": true, "after":
+    /// false}`. `run/plan/view/context.rs` builds them. Methods such as `ends_protection` look them up by their paths.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<Difference>,
     /// The dates of the expiry, if it changes. The entry `Expires` in `settings` has no dates: it is only a flag for
@@ -60,7 +62,8 @@ pub struct StackView {
     pub identifiers: Vec<NamedIdentifier>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
-    /// The stage of the stack, if the user has not selected any stack of that stage.
+    /// The CDK stage of the stack, if the user has not selected any stack of that stage. A change in such a stage is a
+    /// reason to ask for an approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unnamed_stage: Option<String>,
     /// Whether the stack is in the run only because it uses values of others in it.
@@ -109,6 +112,7 @@ pub struct ResourceView {
     /// The properties that force a replacement. It is `None` if the step is not a replacement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub because: Option<Vec<String>>,
+    /// Whether the step may turn out to be a replacement during the deploy. `refuses_replacement` rules it out.
     #[serde(skip_serializing_if = "Not::not")]
     pub may_replace: bool,
     /// The values of other resources that may still change this resource, or cause its replacement.
@@ -137,6 +141,7 @@ pub struct ResourceView {
     /// Whether the resource changes only because its assets moved to another storage.
     #[serde(skip_serializing_if = "Not::not")]
     pub repoints: bool,
+    /// The policy statements that an update adds or removes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub statements: Vec<StatementChange>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -311,7 +316,8 @@ impl StackView {
         self.settings.iter().find(|setting| setting.path == path)
     }
 
-    /// Returns all values of the app that the view has, before and after the deploy.
+    /// Returns all values of the app that the view has, before and after the deploy. The masking of secrets and the
+    /// replacing of identifiers go through this list, so a new field with such values has to be added here.
     pub(crate) fn values_mut(&mut self) -> Vec<&mut Value> {
         let mut values = Vec::new();
         let mut differences: Vec<&mut Difference> = self.settings.iter_mut().collect();
