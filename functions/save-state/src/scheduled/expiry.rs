@@ -67,6 +67,7 @@ async fn warn_and_decide(invocation: &Invocation, key: &RecordKey, now: Timestam
     let installation = &invocation.settings;
     let tree = invocation.state.records().tree(key, &[]).await?;
     let deploy = tree.merged().and_then(|record| record.deploy()).unwrap_or_default();
+    // The stack was chosen from an extract of its record. Since then, it may have lost its expiry or been destroyed.
     let Some(expires_at) = deploy.expiry() else { return Ok(Verdict::Keep) };
 
     let marker_key = warning_marker(key, &installation.prefix, expires_at);

@@ -48,6 +48,9 @@ pub(super) const NEXT_POLL: Duration = Duration::from_secs(1);
 /// The prefix of the request tokens of this provider: `stack|{operation}|{type}|{ARN or name of the stack}`.
 const REQUEST_TOKEN_PREFIX: &str = "stack|";
 
+/// The name of the change set that imports a resource into its stack.
+const IMPORT_CHANGE_SET: &str = "import";
+
 /// The single-resource stacks for the resources of one cdkd stack.
 pub struct SingleResourceStacks<'a> {
     pub invocation: &'a Invocation,
@@ -182,9 +185,9 @@ impl SingleResourceStacks<'_> {
 
     /// Whether an earlier try of the call with this client token has created a stack.
     async fn was_created_by(&self, stack: &str, client_token: &str) -> ProviderResult<bool> {
-        let description = self.describe(stack).await?;
-        let description_field = description["Description"].as_str().unwrap_or_default();
-        Ok(description_field.ends_with(&single_resource_stack::made_by_sentence(mark(client_token))))
+        let existing_stack = self.describe(stack).await?;
+        let description = existing_stack["Description"].as_str().unwrap_or_default();
+        Ok(description.ends_with(&single_resource_stack::made_by_sentence(mark(client_token))))
     }
 
     /// Polls the status of an operation.
@@ -198,6 +201,7 @@ impl SingleResourceStacks<'_> {
 
         let description = self.describe(stack).await?;
         let stack_id = description["StackId"].as_str().unwrap_or(stack);
+        // A stack that does not exist has no status, and counts as deleted.
         let stack_status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
 
         // Reading the reason of a failure takes requests. So a first call of `outcome`, with an empty reason, only
@@ -227,8 +231,9 @@ impl SingleResourceStacks<'_> {
     /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would replace the resource
     /// by itself and delete the old resource at once. If the deploy failed later, a rollback could not bring it back.
     ///
-    /// The plan has already checked the types whose schemas are built into cdkd (`schema::is_in_table`). So this checks only the others,
-    /// with their schemas from the CloudFormation registry. `state` is the current state of the resource.
+    /// The plan has already checked the types whose schemas are built into cdkd (`schema::is_in_table`), and a custom
+    /// resource has no schema. So this checks only the other types, with their schemas from the CloudFormation
+    /// registry. `state` is the current state of the resource.
     pub async fn check_update(
         &self,
         intent: &Intent,
@@ -345,7 +350,7 @@ impl SingleResourceStacks<'_> {
         let kind = ChangeSetKind::Import(&[resource]);
         let created = self
             .driver_with_role(name)
-            .create_change_set("import", kind, template, &StackSettings::default())
+            .create_change_set(IMPORT_CHANGE_SET, kind, template, &StackSettings::default())
             .await;
         created.map(drop).map_err(|failure| refused(&failure, &import_action_text(type_name)))
     }
@@ -353,14 +358,15 @@ impl SingleResourceStacks<'_> {
     /// Waits for the change set of an import, and executes it if it is ready. If it has failed, the empty stack is deleted.
     async fn execute_import_change_set(&self, name: &str, type_name: &ResourceType) -> ProviderResult<()> {
         let doing = import_action_text(type_name);
-        let change_set_state = self.driver(name).wait_for_change_set("import", || self.has_time()).await;
+        let change_set_state =
+            self.driver(name).wait_for_change_set(IMPORT_CHANGE_SET, || self.has_time()).await;
         match change_set_state.map_err(|failure| refused(&failure, &doing))? {
             ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => {
-                let begun = self.driver(name).execute_change_set("import").await;
+                let begun = self.driver(name).execute_change_set(IMPORT_CHANGE_SET).await;
                 begun.map_err(|failure| refused(&failure, &doing))
             }
             ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
-                let reason = self.explain(name, Some("import"), reason).await;
+                let reason = self.explain(name, Some(IMPORT_CHANGE_SET), reason).await;
                 self.delete_empty_stack(name).await;
                 cannot_import(type_name, reason)
             }
@@ -368,7 +374,8 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Makes a wait condition fail, by sending a signal to the URL of its handle.
+    /// Makes a wait condition fail, by sending a signal to the URL of its handle. `provision` does that after another
+    /// resource has failed, so that the rollback need not wait for the timeout of the condition.
     pub async fn fail_wait_condition(&self, url: &str) {
         let reason = "another resource of the deploy has failed";
         let signal = json!({ "Status": "FAILURE", "UniqueId": "cdkd", "Data": "", "Reason": reason });
@@ -470,6 +477,7 @@ impl SingleResourceStacks<'_> {
         self.driver(stack).with_role(self.invocation.settings.exec_role.clone())
     }
 
+    /// Sends a request that can safely be repeated to CloudFormation, in the region of the cdkd stack.
     pub(super) async fn ask(&self, action: &'static str, input: Value) -> Result<Value, Failure> {
         let request = Service::CloudFormation.idempotent(action).with(input);
         self.invocation.aws.own_service_apis().ask(&request, &self.key.region).await
@@ -483,6 +491,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Waits for a request to Cloud Control that reverts the drift of a resource in a single-resource stack.
+    /// CloudFormation would not revert the drift, because it does nothing while the template stays the same.
     pub async fn wait_for_revert(
         &self,
         cloud: &CloudControl,

@@ -71,6 +71,7 @@ const INTEGRATION_RESPONSE_PROPERTIES: &[&str] =
     &["ContentHandling", "ResponseParameters", "ResponseTemplates", "SelectionPattern", "StatusCode"];
 const METHOD_RESPONSE_PROPERTIES: &[&str] = &["ResponseModels", "ResponseParameters", "StatusCode"];
 
+/// Creates a method with its integration and its responses. The result is empty, because a method has no attributes.
 fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     // The API requires this property, and only CloudFormation's handler knows its default.
     if !method["AuthorizationType"].is_string() {
@@ -83,8 +84,8 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     convert_flags(&mut input, "requestParameters")?;
     let requests_after_method = further_requests(method)?;
 
-    // If API Gateway is busy half way, the method stays. Each poll then runs this function again, skips the first
-    // closure, and sends all further requests again.
+    // If API Gateway is busy half way, the method stays. Each poll then runs this function again, skips
+    // `PutMethod`, and sends all further requests again.
     calls.begin_and_wait(
         BUSY_TIMEOUT,
         |calls| {
@@ -155,6 +156,8 @@ fn parameters_of_part(method: &Value, part: &Value, supported: &[&str]) -> OrSto
     Ok(parameters(with_identifying_properties))
 }
 
+/// Returns the parameters for a method response or an integration response. A template may have the status code as a
+/// number, and the API wants a text.
 fn parameters_of_response(
     method: &Value,
     response: &Value,

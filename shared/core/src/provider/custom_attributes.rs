@@ -39,7 +39,9 @@ pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -
     // CDK's handler joins the path of a field with dots. The last part that is not a list index is the name of the
     // field: `Passwords` in `User.Passwords.0`.
     let field = attribute.rsplit('.').find(|field| field.parse::<usize>().is_err()).unwrap_or_default();
-    let has_name_of_credential = names_credential(field) && !attribute.contains("Units.");
+    // For example, Cognito's `TokenValidityUnits.AccessToken` is a unit such as `hours`, and not a token.
+    let is_unit = attribute.contains("Units.");
+    let has_name_of_credential = names_credential(field) && !is_unit;
     has_name_of_credential || returns_credential(properties, attribute, data)
 }
 
@@ -117,7 +119,12 @@ impl Response<'_> {
         concealed
     }
 
-    /// Moves a response with `NoEcho` to the `store`, and returns a mask for each of its attributes.
+    /// Moves a response with `NoEcho` to the `store`, and returns a mask for each of its attributes. The names stay
+    /// readable, except for known secrets in them:
+    ///
+    /// ```text
+    /// {"Host": "***", "Password": "***", "cdkd:noEcho": "{client token}@{store}"}
+    /// ```
     fn conceal_whole_response(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
         store.keep_response(self.kept_response.call, self.execution, data);
         let names = data.as_object().into_iter().flat_map(Map::keys);
@@ -136,6 +143,7 @@ impl Response<'_> {
     /// Whether the attribute was recorded as a secret after the handler's previous response.
     fn was_secret(&self, name: &str) -> bool {
         let previous_attributes = self.state.stored_attributes().unwrap_or(&Value::Null);
+        // `schema::attribute` needs the type only to look up aliases of attribute names.
         let no_particular_type = "";
         let Some(value) = schema::attribute(no_particular_type, previous_attributes, name) else {
             return false;
@@ -271,7 +279,8 @@ impl ResourceState {
         }
     }
 
-    /// Whether an attribute is recorded in plain text on purpose, although it looks like a credential.
+    /// Whether an attribute is recorded in plain text on purpose, although it looks like a credential. The record keeps
+    /// this mark from an earlier response, whereas `Response::may_stay_plain` decides about a new response.
     fn is_public(&self, attribute: &str) -> bool {
         self.cdkd_metadata().public_attributes.items().any(|name| name == attribute)
     }

@@ -74,14 +74,15 @@ const WAIT_CONDITION_REFERENCE: &str = "ConditionReference";
 /// The read-only properties that schemas list as the identifiers of types without handlers. `Fn::GetAtt` cannot read them.
 const UNREADABLE_IDENTIFIERS: [&str; 2] = ["Id", "StackId"];
 
-/// Whether only CloudFormation can make resources of this type, because neither Cloud Control nor a direct call
-/// supports it. `direct_calls::lacks_cloud_control` is true only for the types that direct calls support instead.
+/// Whether only CloudFormation can make resources of this type, because neither Cloud Control nor another provider of
+/// cdkd supports it.
 pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
-    type_name != NESTED
-        && !schema::is_custom(type_name)
-        && !schema::is_expanded(type_name)
-        && !direct_calls::lacks_cloud_control(type_name)
-        && schema::lookup(type_name).is_some_and(|schema| !schema.provisionable())
+    let is_made_only_by_direct_calls = direct_calls::lacks_cloud_control(type_name);
+    let has_other_provider = type_name == NESTED
+        || schema::is_custom(type_name)
+        || schema::is_expanded(type_name)
+        || is_made_only_by_direct_calls;
+    !has_other_provider && schema::lookup(type_name).is_some_and(|schema| !schema.provisionable())
 }
 
 /// Returns the URL of the handle at which a wait condition looks for signals, or `None` for any other resource.
@@ -202,7 +203,16 @@ pub(crate) fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceSt
     }
 }
 
-/// Returns the template of the single-resource stack.
+/// Returns the template of the single-resource stack. In short, that of a database cluster looks like this:
+///
+/// ```text
+/// Description: cdkd changes and deletes this stack together with Shop, … It was made by the request 0a1b.
+/// Resources:
+///   Db: {Type: AWS::DocDB::DBCluster, Properties: {…}, UpdateReplacePolicy: Snapshot}
+/// Outputs:
+///   Reference: {Value: {Ref: Db}}
+///   Endpoint: {Value: {Fn::GetAtt: [Db, Endpoint]}}
+/// ```
 pub fn template(
     schema: &TypeSchema,
     stack: &StackName,
@@ -314,7 +324,8 @@ pub fn template_of_import(address: &ResourceAddress, state: &ResourceState) -> V
     json!({ "Resources": { id_in_stack(address, state): resource } })
 }
 
-/// Returns a resource as a template for an import has it.
+/// Returns the definition of a resource in a template for an import. A release keeps its `DeletionPolicy: Retain`,
+/// and `template_of_import` overwrites it.
 pub(crate) fn imported_resource(state: &ResourceState) -> Value {
     let type_name = state.type_name();
     let properties = without_resource_attributes(type_name, state.properties().clone());
@@ -352,6 +363,8 @@ pub fn properties_after_manual_delete(schema: &TypeSchema, mut properties: Value
 }
 
 /// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
+/// The identifier goes into the property that names the resource, such as `AutoScalingGroupName`. A read-only
+/// identifier, such as the ARN of a Lambda alias, is left to AWS.
 pub fn properties_to_recreate(schema: &TypeSchema, properties: Value, identifier: &PhysicalId) -> Value {
     let mut properties = without_resource_attributes(&schema.type_name, properties);
     for path in schema.primary_identifier.iter().filter(|path| !schema.read_only.contains(path)) {
@@ -397,7 +410,8 @@ pub fn import_of(address: &ResourceAddress, state: &ResourceState) -> Option<Imp
     })
 }
 
-/// Returns the properties that identify a resource, with their values.
+/// Returns the properties that identify a resource, with their values, such as `{"BucketName": "files"}`. Returns
+/// `None` if Cloud Control does not support the type, or if the identifier lacks the value of one of these properties.
 pub(crate) fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<String, String>> {
     let schema = schema::lookup(state.type_name()).filter(|schema| schema.provisionable())?;
     // A resource of several parts has no single identifier.

@@ -5,6 +5,9 @@
 //! `delete` finally deletes the stack. A stack that others still depend on is instead reduced to a *proxy stack*, which
 //! keeps only its exports and the resources that cdkd cannot adopt.
 //!
+//! Deploys and destroys use this file too. `has_resources` and `owner` find what CloudFormation manages, and
+//! `importers` finds the CloudFormation stacks that import an export.
+//!
 //! Source: AWS CloudFormation API Reference.
 
 mod check;
@@ -107,12 +110,14 @@ impl CloudFormation {
         let status = describe(&client, name).await?.and_then(|stack| stack.stack_status);
         // A stack with one of these statuses has only a change set, or its create has been rolled back.
         let empty_statuses = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
-        if status.is_none_or(|status| empty_statuses.contains(&status)) {
+        let is_missing_or_empty = status.is_none_or(|status| empty_statuses.contains(&status));
+        if is_missing_or_empty {
             return Ok(false);
         }
 
         let template = parse_template(template_text(&client, name, TemplateStage::Original).await?);
-        Ok(!template.is_ok_and(|template| is_proxy(&template)))
+        let is_proxy_stack = template.is_ok_and(|template| is_proxy(&template));
+        Ok(!is_proxy_stack)
     }
 
     /// Whether an adoption has begun to change a stack.
@@ -130,6 +135,7 @@ impl CloudFormation {
     /// - CloudFormation knows an Elastic IP address by `{ip}`, and Cloud Control needs `{ip}|{allocation id}`.
     /// - CloudFormation knows a security group in the default VPC by its name, and Cloud Control needs `sg-…`.
     async fn complete_physical_ids(&self, region: &Region, description: &mut StackDescription) -> Result<()> {
+        // The first visit changes nothing. It only finds out whether the requests to EC2 are needed.
         let mut has_incomplete_ids = false;
         visit_incomplete_ids(description, &mut |_| has_incomplete_ids = true);
         if !has_incomplete_ids {
@@ -451,7 +457,8 @@ async fn read_policy(client: &Client, stack_id: &str) -> Result<String> {
     Ok(response.stack_policy_body.unwrap_or_default())
 }
 
-/// Returns the parameters of a stack that come from Parameter Store, each with the value that was deployed.
+/// Returns the parameters of a stack that come from Parameter Store, each with the value that was deployed. Only
+/// such parameters have a `ResolvedValue`.
 ///
 /// If an adoption has pinned a parameter, the resources use the value of the pin. `ResolvedValue` may be newer by then,
 /// because CloudFormation reads Parameter Store again in each update.

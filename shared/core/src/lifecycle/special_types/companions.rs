@@ -60,10 +60,12 @@ impl Engine<'_> {
             return Ok(false);
         }
         // The handler empties its target, which is right only if this stack is about to delete the target.
-        let target =
+        let target_to_delete =
             self.to_delete.borrow().iter().find(|recorded| works_on(state, &recorded.state)).cloned();
-        let Some(target) = target else { return Ok(true) };
+        let Some(target) = target_to_delete else { return Ok(true) };
 
+        // The data also stays if the target belongs to somebody else, or if another entry of the record shares it.
+        // Unlike in `is_kept_by_a_stack`, an entry counts even if it is about to be deleted too.
         for physical in self.physical_resources(&target.address, &target.state) {
             let is_shared = !self.other_entries_for(&physical.identity, &target).is_empty();
             if is_shared || matches!(self.ownership(&target, &physical).await?, Ownership::Foreign(_)) {

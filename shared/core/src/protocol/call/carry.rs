@@ -9,6 +9,15 @@
 //! `on_request_ended`, `collect_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
 //! earlier tries of the same request, so it begins with 0.
 //!
+//! A resumed try begins with what the journal knows:
+//!
+//! ```text
+//! the request token is stored      poll it                           pause_before_poll
+//! the call can safely be repeated  send it again                     try_to_send
+//! a delete has no request token    search for its request            find_delete
+//! the client token has expired     see what the resource can tell    recover_forgotten_request
+//! ```
+//!
 //! `intent.then` has the changes of the record for a success, and `intent.otherwise` the changes for a failure that may
 //! have changed something. `intent.part` is empty unless the call is for one part of a resource, such as one inline
 //! policy of an `AWS::IAM::Policy`.
@@ -376,7 +385,8 @@ impl Carry {
         let request = AcceptedRequest::new(progress.request_token, progress.identifier);
 
         // The response of a create through the service's own API may describe the resource already, which saves the
-        // early read. Cloud Control may only echo the request.
+        // early read. Cloud Control may only echo the request. Unlike in `on_early_model`, the call goes on polling
+        // whatever `wait` says.
         if self.intent.provider.is_some_and(ProviderKind::first_model_is_real)
             && self.may_be_used_early()
             && let Some(model) = &progress.model
@@ -407,6 +417,7 @@ impl Carry {
             Err(refused) => refused,
         };
 
+        // Unlike a read of the resource, a poll is repeated until the invocation runs out of time.
         if refused.is_retryable() {
             request.failed_polls += 1;
             request.poll_pause = backoff(request.failed_polls);
@@ -496,6 +507,7 @@ impl Carry {
         let identifier = self.target_identifier();
         match (self.intent.operation, model) {
             (Operation::Delete, None) => self.succeed_without_attributes(&identifier),
+            // A delete has left its resource, or a create has made none.
             (Operation::Delete, Some(_)) | (_, None) => self.end_as_not_sent(),
             (_, Some(model)) => match schema::lookup(&self.intent.type_name) {
                 Some(schema) if stack_plan::is_marked(&schema, model, mark(&self.intent.client_token)) => {
@@ -526,8 +538,9 @@ impl Carry {
 
     /// Handles the model of a resource that AWS is still creating, and records the resource so that dependent resources can start.
     ///
-    /// AWS may not find the resource yet. It may also return somebody else's resource with the same name, in which case the create is
-    /// about to fail. In both cases, polling continues.
+    /// The read may fail, or AWS may not find the resource yet. AWS may also return somebody else's resource with the
+    /// same name, in which case the create is about to fail. In all these cases, polling continues, and tells the
+    /// outcome.
     fn on_early_model(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
         let (Ok(Some(model)), Some(identifier)) = (response, &request.identifier) else {
             return self.pause_before_poll(request);
@@ -679,12 +692,12 @@ impl Carry {
         tries: u32,
         response: ProviderResult<Option<Value>>,
     ) -> Next<Self> {
-        let is_transient = match &response {
+        let may_next_read_succeed = match &response {
             Ok(model) => model.is_none(),
             Err(refused) => refused.is_retryable(),
         };
 
-        if is_transient && self.may_repeat_read(now, tries) {
+        if may_next_read_succeed && self.may_repeat_read(now, tries) {
             let tries = tries + 1;
             return self
                 .enter_state(CarryState::PausingToRead { identifier, tries }, pause_before_try(tries));
@@ -766,7 +779,7 @@ impl Carry {
         )
     }
 
-    /// Returns the resource that a failed create may have left, unless the record has it already.
+    /// Returns the tainted resource that a failed create may have left, unless the record has it already.
     fn leftover_of_failure(&self, failure: Failure<'_>) -> Option<PendingDelete> {
         let may_exist = failure.reported_id.is_some() || self.may_have_arrived;
         if self.is_on_record || !may_exist {
@@ -787,6 +800,7 @@ impl Carry {
         let code_rules_out_change =
             matches!(Fault::from_code(failure.code), Fault::NotFound | Fault::NotUpdatable);
         if failure.may_have_changed && !code_rules_out_change {
+            // The record notes a failed update, so that a rollback or a later deploy resets its properties.
             changes.extend(changes_of_failed_update(&self.intent, failure.code));
             changes.extend(self.intent.otherwise.iter().cloned());
         }

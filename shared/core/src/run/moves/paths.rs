@@ -1,6 +1,14 @@
 //! Translates the construct paths in a mapping file of `--moves` into stack names and logical ids, for example
 //! `Prod/Data/Table` into `Prod-Data.TableCD117FA1`. This happens before the moves are planned.
 //!
+//! Each entry of the file maps an old *location* to a new one:
+//!
+//! ```text
+//! "Dev/Api/Jobs": "Dev/Data/Jobs"    becomes    "Dev-Api.JobsOld": "Dev-Data.JobsNew"    a resource moves
+//! "Dev/Old": "Dev/New"               becomes    "Dev-Old": "Dev-New"                     a stack is renamed
+//! "Dev/Api/Gone": "Dev/Data/Gone"    becomes    "Dev-Api.Gone": "Dev-Data.Gone"          no resource matches
+//! ```
+//!
 //! A path that matches no resource becomes a location that no stack has. The rules for logical ids then decide
 //! whether its entry is stale, and only gets a warning, or is a mistake that would delete a resource.
 
@@ -37,6 +45,7 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
         let mut by_logical_id = BTreeMap::new();
         for (from, to) in entries {
             // A file may collect the moves of several deploys, and then only the last destination is in the app.
+            // `take` ends a chain whose entries form a cycle.
             let chain = successors(Some(to), |location| entries.get(*location)).take(entries.len());
             let final_destination = chain.last().unwrap_or(to);
 
@@ -155,7 +164,8 @@ impl Resolver<'_> {
         None
     }
 
-    /// Does the same as `in_app`, but searches the deployed templates.
+    /// Returns `Stack.LogicalId` for a construct path in the last deploys of its `candidate_stacks`. Otherwise it works
+    /// like `in_app`.
     fn in_last_deploy(&self, path: &str) -> Option<String> {
         if !is_path(path) {
             return None;

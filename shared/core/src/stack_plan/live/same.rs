@@ -58,7 +58,7 @@ pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user
         return true;
     }
 
-    // Versions are no numbers: `1.10` is not `1.1`.
+    // Versions are no numbers: `1.10` is not `1.1`. `LATEST` in the template matches any version in AWS.
     if name.ends_with("Version") {
         return deployed == "LATEST" || begins_version(deployed, live) || begins_version(live, deployed);
     }
@@ -86,7 +86,8 @@ fn begins_version(beginning: &str, version: &str) -> bool {
     version.strip_prefix(beginning).is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// Compares texts that are numbers. AWS rounds the times at which keys expire down to the hour.
+/// Whether two texts are the same number, such as `100` and `100.0`. With `rounds_to_hour`, they are times in seconds,
+/// and need only lie in the same hour, because AWS rounds the times at which keys expire down to the hour.
 fn is_same_number(deployed: &str, live: &str, rounds_to_hour: bool) -> bool {
     let (Ok(deployed), Ok(live)) = (deployed.parse::<f64>(), live.parse::<f64>()) else { return false };
     let rounded = |number: f64| if rounds_to_hour { (number / 3600.0).floor() } else { number };
@@ -119,7 +120,7 @@ fn is_name_of_arn(name: &str, arn: &str) -> bool {
         return false;
     }
 
-    // Only KMS knows to which key an alias belongs.
+    // Only KMS knows to which key an alias belongs, so an alias matches the ARN of any key.
     let is_alias_of_kms_key = name.starts_with("alias/") && arn.contains(":kms:");
     let is_root_of_account = Arn::parse(arn).is_some_and(|arn| arn.account == name) && arn.ends_with(":root");
     let ends_with_name = arn.strip_suffix(name).is_some_and(|prefix| prefix.ends_with([':', '/']));
