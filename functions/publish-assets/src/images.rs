@@ -146,6 +146,7 @@ impl<'a> Images<'a> {
             return false;
         }
 
+        // The index remembers which digest cdkd has published. Another one means that the tag was overwritten since.
         if let Some(published) = index.published_to(&storage)
             && published.contains(tag)
         {
@@ -303,6 +304,8 @@ fn region_and_account(invocation: &Invocation, image: &Image) -> (Region, String
     (image.region.clone(), image.role_account.clone().unwrap_or_else(|| own_account.to_owned()))
 }
 
+/// Returns where an image is published. `storage` is the repository, as in
+/// `123456789012.dkr.ecr.eu-west-1.amazonaws.com/assets`, and `name` is the tag.
 pub(crate) fn address(invocation: &Invocation, image: &Image) -> Address {
     let (region, account) = region_and_account(invocation, image);
     let storage = format!("{}/{}", registry_host(&account, &region), image.name.repository);
@@ -525,9 +528,10 @@ async fn write_to_layer(
     bytes: &[u8],
 ) -> Result<(), Refusal> {
     let Some(encoder) = encoder else { return upload.write(bytes).await };
-    for step in bytes.chunks(256 << 10) {
+    // Compressing keeps the thread busy. So it is done in small chunks, and other uploads get a turn after each.
+    for chunk in bytes.chunks(256 << 10) {
         // Writing to memory does not fail.
-        let _ = encoder.write_all(step);
+        let _ = encoder.write_all(chunk);
         upload.write(&std::mem::take(encoder.get_mut())).await?;
         tokio::task::yield_now().await;
     }

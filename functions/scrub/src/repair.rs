@@ -59,6 +59,7 @@ async fn needs_repair(bodies: &[Body], prefix: &str, reader: &SecretReader) -> R
         if !object.current || !has_custom_resources(body) {
             continue;
         }
+        // The repair rewrites a record, so it cannot apply to another document, or to a record that cannot be parsed.
         let Some(Kind::Record(key)) = Kind::classify(&object.key, prefix) else { continue };
         let Ok(record) = Record::parse(body, &key) else { continue };
 
@@ -104,8 +105,8 @@ async fn exposing_resources(
             continue;
         }
 
-        // The redactor can only mask the secrets that the reader has read. The `minted` secrets, which AWS has
-        // generated, are left out.
+        // The redactor can only mask the secrets that the reader has read. They are read inside the loop, so a stack
+        // without such a resource reads none. The `minted` secrets, which AWS has generated, are left out.
         for secret in secrets_of(record).iter().filter(|secret| secret.minted.is_none()) {
             reader.try_read([secret]).await?;
         }
@@ -132,7 +133,8 @@ async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -
     for address in exposing_resources(key, &records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
 
-        // A resource that has no attribute store yet gets a new one.
+        // A resource that has no attribute store yet gets a new one. The name is derived from the stack, the resource
+        // and its last response, so that a retry finds the same store.
         let new_store_name = attribute_store::new_store_name(&format!(
             "{key} {} {}",
             state.id(),

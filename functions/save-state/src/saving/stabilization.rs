@@ -68,6 +68,7 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
         matches!(stabilization, Stabilization::No | Stabilization::Unknown)
     });
 
+    // An empty document is deleted with all its S3 versions. Any other is written only if it has lost a resource.
     if stabilizing.resources.is_empty() {
         let keep_current = false;
         return store.purge(&settings.state_bucket, document, keep_current).await;

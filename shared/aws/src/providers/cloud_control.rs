@@ -159,6 +159,7 @@ impl CloudControl {
                 refused(&Failure::from_sdk(&error), "list the delete requests of Cloud Control")
             })?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
+                // An event without a time counts as the newest, so it is never dropped as too old.
                 let event_time = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
                 if !is_about_resource(&event, type_name, identifier) || event_time < since {
                     continue;
@@ -177,6 +178,8 @@ impl CloudControl {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
+        // The real form of a concealed identifier is found among the existing resources. No match means that the
+        // resource is gone.
         let revealed = match self.reveal_identifier(type_name, identifier).await {
             Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
             revealed => revealed?,

@@ -191,6 +191,7 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
 
     match result {
         Ok(attributes) => calls.finished(attributes),
+        // The code of a type must hand a task to Cloud Control before its first request. Doing so later is a bug.
         Err(Stop::ByCloudControl) if has_sent_request => Next::Failed {
             identifier: calls.created_id,
             code: "InternalFailure",
@@ -365,7 +366,7 @@ struct ServiceOnly {
     attributes: fn(&Calls<'_>, &str) -> Value,
 }
 
-/// The types that Cloud Control does not support.
+/// The types for which the API of their service is the only way, because Cloud Control does not support them.
 const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
 
 /// How to find an existing resource that a create would overwrite or take over. For example, `PutRolePolicy` silently
@@ -448,6 +449,7 @@ pub fn has_everyday_updates(type_name: &str) -> bool {
 }
 
 /// Whether old versions of cdkd, whose journals name no provider, sent all calls for this type to Cloud Control.
+/// `protocol/migration.rs` needs this to find the provider of an open call in such a journal.
 pub(crate) fn was_left_to_cloud_control(type_name: &str) -> bool {
     let added_later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
     has_everyday_updates(type_name)
@@ -599,7 +601,8 @@ impl<'c> Calls<'c> {
         Self { task, responses: responses.iter(), created_id: None, early_attributes: None, waits: 0 }
     }
 
-    /// Returns the desired properties with these attributes.
+    /// Returns the desired properties with these attributes. For an update, `attributes` is the whole recorded model.
+    /// So the result has the recorded value of each property that was set before, and not the desired one.
     fn model(&self, attributes: Value) -> Value {
         let mut model = self.task.desired.clone();
         if let (Some(model), Value::Object(attributes)) = (model.as_object_mut(), attributes) {

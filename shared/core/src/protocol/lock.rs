@@ -8,6 +8,8 @@
 //!
 //! The machines are [`Acquire`], [`Hold`], [`Unlock`] and [`ForceUnlock`]. In each, `enter_state` enters a state and
 //! requests the effect whose reply that state handles. The reply `Written(None)` means that another writer was faster.
+//!
+//! The state bucket is versioned, so each write of a lock leaves an old version. `DeleteOldLockVersions` removes those.
 
 use super::fence::FenceOff;
 use super::step::{Effect, FoundLock, Machine, Next, Reply, only, out_of_step};
@@ -127,6 +129,7 @@ impl Machine for Acquire {
             }
             (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_lock(),
             (Acquiring::AskingAboutExecution(execution), Reply::Execution(liveness)) => {
+                // The lock is read again, and `decide` then gets this answer together with the current lock.
                 self.execution_status = Some((execution, liveness));
                 self.read_lock()
             }
@@ -375,6 +378,7 @@ impl ForceUnlock {
     /// Appends a fence to the stack's journal. An invocation that still believes it has the lock then fails at its next
     /// journal write, because the number of its next object is taken.
     fn fence_off(self, now: Timestamp) -> Next<Self> {
+        // Other tools write no journal, so `FenceOff` begins a new one only for the lock of a run.
         let is_lock_of_run = self.lock().is_some_and(|lock| lock.execution().is_some());
         let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, is_lock_of_run);
         self.continue_fence_off(fence.step(now, Vec::new()))

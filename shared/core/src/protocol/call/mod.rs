@@ -100,7 +100,7 @@ pub struct Request {
     pub part: String,
     pub identifier: Option<PhysicalId>,
     /// The desired state or the patch, with placeholders for its secrets. It is `Value::Null` for a delete,
-    /// except for the delete of a custom resource, or a delete with a final snapshot.
+    /// except for the delete of a custom resource, or a delete that needs the service's own API (see `delete_body`).
     pub body: Value,
     pub placeholders: SecretPlaceholders,
     /// The version of each secret that is sent, by the name of the secret. Whoever repeats the call sends the
@@ -297,10 +297,12 @@ impl Call {
             Next::Go(carry, effects) => {
                 Next::Go(Self { state: CallState::Carrying(Box::new(carry)), ..self }, effects)
             }
-            // `End::Done` says only that the call has ended. After `NotSent`, the record still lacks its result.
+            // `End::Done` says only that the call has ended. `NotSent` means that the call has not arrived, or may not
+            // have done all of its work, so the record still lacks its result.
             Next::End(Ok(Carried::Done | Carried::NotSent)) => Next::End(Ok(End::Done)),
             Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error))) => self.retry_or_fail(now, error),
+            // With `FailedOnRecord`, the resource of a failed create stays in the record, so no other try follows.
             Next::End(Ok(Carried::FailedOnRecord(error)) | Err(error)) => Next::failed(error),
         }
     }
@@ -335,7 +337,7 @@ impl Call {
             RetryReason::Conflict if self.request.busy_until.is_some_and(|until| now < until) => {
                 backoff(self.failed_tries - 1).min(GIVEN_UP_REQUEST_INTERVAL)
             }
-            // Most conflicts are over in a moment.
+            // Most conflicts are over in a moment. So the backoff begins one step earlier, and its pauses are halved.
             RetryReason::Conflict if elapsed < CONFLICT.timeout => {
                 backoff(self.failed_tries - 1).min(CONFLICT.interval) / 2
             }
@@ -381,6 +383,7 @@ impl Machine for Call {
             },
             CallState::WaitingForTurn => match only(replies) {
                 Reply::Failed(error) => Next::failed(error),
+                // This try has no intent in the journal yet, so stopping here leaves no open call.
                 _ if now >= self.budget.ends => Next::End(Ok(End::Unfinished)),
                 _ => {
                     self.began.get_or_insert(now);
@@ -516,6 +519,7 @@ impl Machine for Recover {
             {
                 Next::failed(error)
             }
+            // The call has succeeded, was not sent, or has a failure that is not passed on. It is no longer open.
             Next::End(Ok(_)) => Next::End(Ok(End::Done)),
             Next::End(Err(error)) => Next::failed(error),
         }

@@ -19,9 +19,12 @@ use crate::value::MASK;
 /// This is stricter than drift detection, which trusts a value that AWS does not return, because a deploy has set it. Write-only
 /// properties such as passwords are left as they are, except for code.
 pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value) -> BTreeSet<String> {
-    let differences = compare(schema, wanted, None, found);
+    let no_earlier_drift_check = None;
+    let differences = compare(schema, wanted, no_earlier_drift_check, found);
     let mut names: BTreeSet<String> = changed_properties(&differences.deployed).map(str::to_owned).collect();
 
+    // So far, `names` has the properties that are known to differ. The loop adds those that only may differ, but not if
+    // setting them is risky.
     for (name, value) in wanted.as_object().into_iter().flatten() {
         if !is_safe_to_set(schema, name) {
             continue;
@@ -29,11 +32,12 @@ pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found:
 
         // `sent_only_if_changed` lists write-only properties, such as the code of a function, that an update sends only if
         // they have changed. AWS does not return them, so they are never confirmed.
-        let is_never_compared =
+        let is_sent_only_if_changed =
             facts(&schema.type_name).request.sent_only_if_changed.contains(&name.as_str());
+        // Any other write-only value, such as a password, keeps its property from being set on suspicion.
         let is_unseen =
             !has_write_only_part(schema, name, wanted) && escapes_comparison(value, found.get(name));
-        if is_never_compared || is_unseen {
+        if is_sent_only_if_changed || is_unseen {
             names.insert(name.clone());
         }
     }
@@ -69,7 +73,8 @@ pub(crate) fn can_be_recorded(value: &Value) -> bool {
 }
 
 /// Returns the `wanted` properties, with the live value for each of `names` that [can be recorded](can_be_recorded).
-/// One of `names` that AWS has not returned is removed. If the deploy fails, it rolls back to these properties.
+/// Each other name keeps its `wanted` value if AWS has returned the property, and is removed if not. If the deploy
+/// fails, it rolls back to these properties.
 pub(crate) fn with_found_values(wanted: &Value, found: &Value, names: &[&String]) -> Value {
     let mut properties = wanted.as_object().cloned().unwrap_or_default();
     for name in names {

@@ -1,7 +1,7 @@
 //! The warnings for a deploy that has rollback triggers (CloudWatch alarms).
 //!
 //! They are shown with the plan, and name the changes that a rollback after an alarm could not undo, and the alarms
-//! that the deploy itself deletes.
+//! that the deploy itself deletes. `watches_alarms` also decides whether the run monitors its alarms at all.
 
 use crate::input::triggers::RollbackTriggers;
 use crate::next_command::NextCommand;
