@@ -26,7 +26,7 @@ pub(crate) async fn check(
     run: &Run,
     stacks: &[StackRef],
 ) -> PrepareResponse {
-    Box::pin(try_check(reader, writer, run, stacks)).await.unwrap_or_else(|_| run.clone().into())
+    Box::pin(try_check(reader, writer, run, stacks)).await.unwrap_or_else(|_| go_on(run.clone()))
 }
 
 async fn try_check(
@@ -38,7 +38,7 @@ async fn try_check(
     let keys = stacks.iter().map(StackRef::key).collect::<Vec<_>>();
     let (config, is_busy_before) = futures::try_join!(reader.config(run), reader.is_busy(&keys))?;
     if is_busy_before {
-        return Ok(run.clone().into());
+        return Ok(go_on(run.clone()));
     }
 
     // Nothing is locked, so the records are read as in a dry run.
@@ -57,7 +57,7 @@ async fn try_check(
     {
         // The deploy goes on. Keep the CloudFormation exports that were read, because a run asks for them only once
         // (requirement E14).
-        return Ok(view.keep_foreign_exports(run.clone()).await?.into());
+        return Ok(go_on(view.keep_foreign_exports(run.clone()).await?));
     }
 
     let run = writer.write_document(run, &unchanged).await?;
@@ -65,6 +65,11 @@ async fn try_check(
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
         ..run.into()
     })
+}
+
+/// Returns the response with which the deploy goes on to its regular steps.
+fn go_on(run: Run) -> PrepareResponse {
+    run.into()
 }
 
 async fn is_refused(reader: &Reader, view: &View<'_>, plan: &RunPlan<'_>) -> Result<bool> {

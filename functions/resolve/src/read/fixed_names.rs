@@ -67,13 +67,15 @@ impl Reader {
     pub(super) async fn taken_names(&self, key: &RecordKey, names: &[FixedName<'_>]) -> Vec<Error> {
         let cloud_control = &self.invocation.aws.cloud_control.for_region(&key.region);
         let started_at = system::now();
-        let time_limit = self.invocation.time_left(TIMEOUT).min(TIMEOUT);
-        let conflicts = each(names, |wanted| async move {
-            let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
+        // The lookups also end early enough to leave the invocation some time for its other work.
+        let margin = TIMEOUT;
+        let time_limit = self.invocation.time_left(margin).min(TIMEOUT);
+        let conflicts = each(names, |name| async move {
+            let read = cloud_control.read(&name.step.type_name, &name.identifier);
             let remaining_time = time_limit.saturating_sub(system::since(started_at));
             let response = system::timeout(remaining_time, read).await.ok()?;
             let Ok(Some(model)) = response else { return None };
-            Some(wanted.name_taken_error(key, &model))
+            Some(name.name_taken_error(key, &model))
         });
         let taken: Vec<Error> = conflicts.await.into_iter().flatten().collect();
 

@@ -2,7 +2,8 @@
 //! in cdkd's state, orders them, and writes the run's configuration. Start with [`find_stacks_and_write_config`].
 //!
 //! It also refuses the destroy early, before anything is locked, if other stacks (*consumers*) still import from these
-//! stacks. CloudFormation stacks can do so through a *proxy stack*, in which cdkd repeats a stack's exports.
+//! stacks. CloudFormation stacks can do so through a *proxy stack*, in which cdkd repeats a stack's exports. It
+//! refuses as well if the input asks to retain a resource that none of the stacks has.
 
 use super::begin::indirect_dependencies_among;
 use crate::each;
@@ -50,6 +51,7 @@ pub(super) async fn find_stacks_and_write_config(
         && matches_input(&earlier, &input)
         && holds_any_lock(invocation, run, &earlier.stacks()).await?
     {
+        // Writing the document again returns the run with its digest, which later steps need to accept it.
         return Ok((documents.write(&earlier).await?, earlier));
     }
 
@@ -173,7 +175,7 @@ async fn find_stacks(
         }
     }
 
-    // Retryable errors are sorted first.
+    // A retryable error comes first, so that the step is tried again instead of failing on an incomplete search.
     errors.sort_by_key(|error| error.kind() != Kind::Retryable);
     Error::all(errors)?;
     Ok(FoundStacks { keys, notices })
@@ -242,9 +244,13 @@ async fn find_stack(
     }
 }
 
-/// Returns the regions in which a stack has a record. It also returns `asked_region` (by default the installation's
-/// region) if the stack has only a journal there, the write-ahead log of AWS calls. If that finds nothing, it returns
-/// the regions with a journal, or else the regions with a lock. The caller has to filter by `asked_region`.
+/// Returns the regions of a stack, from the first of these sources that has any:
+///
+/// 1. The regions with a record, and also `asked_region` (by default the installation's) if it has a journal.
+/// 2. All regions with a journal.
+/// 3. All regions with a lock.
+///
+/// The result may have other regions than `asked_region`, so the caller has to filter it.
 async fn regions_of_stack(
     invocation: &Invocation,
     catalog: &StackCatalog,

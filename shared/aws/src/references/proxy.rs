@@ -109,6 +109,7 @@ impl ProxyStack<'_> {
         // Unadopted resources may have macros, and an update needs the template from before their expansion.
         let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await;
         let response = response.map_err(|failure| self.error_for(failure, "read"))?;
+        // A template that is not JSON becomes `Null`, and so counts as somebody else's below.
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
         // The template names the installation that owns the proxy stack by its state prefix.
@@ -132,7 +133,8 @@ impl ProxyStack<'_> {
     /// Applies `change` to the content of the proxy stack, which may create or delete the stack. Returns its outputs as
     /// `DescribeStacks` lists them, or `Null` if there is no stack or it has no outputs.
     ///
-    /// `change` is called several times, and must not change its own result any further.
+    /// `change` has to be idempotent. It is applied again to the content after the update, and the update counts as
+    /// failed if that gives another content.
     ///
     /// Fails with `StackHasActiveImportsError` if an export would change or go while a CloudFormation stack imports it.
     pub async fn change(&self, change: &dyn Fn(&Proxy) -> Proxy) -> Result<Value> {

@@ -13,7 +13,15 @@
 //! `work_and_close` for the last. `with_own_lock` does all of that in one call.
 //!
 //! An invocation *enters* a stack when it writes its fence, and *leaves* it when it writes its end to the journal.
-//! After that, the run still has the lock. Only *closing* removes the journal and the lock.
+//! After that, the run still has the lock. Only *closing* removes the journal and the lock. These are the ways to end:
+//!
+//! | method | used when | effect on the journal |
+//! |---|---|---|
+//! | `leave_with_checkpoint` | all work is recorded | gets the end and a checkpoint |
+//! | `leave_after_failure` | the record may lack changes | gets only the end |
+//! | `leave` | as `leave_with_checkpoint` | the same, but falls back to `leave_after_failure` |
+//! | `leave_unchanged` | the work of `take_over` has failed | gets only the end, or is removed if it is new |
+//! | `close` | the last work has succeeded | is removed, except for open calls |
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -147,6 +155,7 @@ impl Session {
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<(Self, T)> {
         let session = Self::enter(invocation, run, stack).await?;
+        // `flatten` treats a lost lease like a failure of the work.
         let work_result =
             while_renewing_leases(std::slice::from_ref(&session), Box::pin(work(&session))).await.flatten();
         if work_result.is_err() {
@@ -353,19 +362,19 @@ impl Session {
     /// Fails if somebody has overwritten a record during the run, or has deleted a record that should exist. Otherwise
     /// the next save after such a delete would store only the resources of this run, as if they were the whole stack.
     pub async fn read_records(&self) -> Result<StackRecordStore> {
-        self.checked_record(self.expects_record).await
+        self.read_records_unless_lost(self.expects_record).await
     }
 
     /// Does the same as [`Session::read_records`], but always checks whether a missing record is lost. This is for a step
     /// that does not know whether the stack had a record when the run began.
     pub async fn read_records_checking_absence(&self) -> Result<StackRecordStore> {
         let may_have_had_record = true;
-        self.checked_record(may_have_had_record).await
+        self.read_records_unless_lost(may_have_had_record).await
     }
 
     /// Returns the records, and fails if one is *lost*: somebody has deleted or overwritten the version that cdkd wrote
     /// last. That check reads old S3 versions, so it is made only if the records look suspicious.
-    async fn checked_record(&self, may_have_had_record: bool) -> Result<StackRecordStore> {
+    async fn read_records_unless_lost(&self, may_have_had_record: bool) -> Result<StackRecordStore> {
         let mut records = match self.records_read_on_entry.take() {
             Some(records) => records,
             None => StackRecordStore::open(&self.invocation, &self.key, &self.found_journal.changes).await?,
@@ -481,7 +490,8 @@ async fn while_renewing_leases<T>(
     }
 }
 
-/// Creates the lease of this invocation. `nonce` is that of the run's lock.
+/// Creates the lease of this invocation. `nonce` is that of the run's lock, which all invocations of the run share. A
+/// second, new nonce identifies this invocation in the journal.
 fn new_lease(
     invocation: &Invocation,
     run: &Run,

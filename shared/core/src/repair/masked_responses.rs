@@ -50,7 +50,8 @@ pub(super) fn restore_all(stack: &mut UnplannedStack) {
 /// The restored response of one resource.
 struct Restoration {
     response: RestoredResponse,
-    /// The resource state with the restored attributes. It is `None` if an attribute refers to a secret.
+    /// The resource state with the restored attributes, for the record in memory. It is `None` if an attribute refers
+    /// to a secret. The deploy then gets the attributes only through `response`.
     repaired_state: Option<ResourceState>,
 }
 
@@ -177,6 +178,7 @@ fn find_original<'u>(
 
     found_texts.retain(|text| pattern.matches(text) && !hides_its_value(text));
 
+    // The texts with masks are gone now, so each remaining gap is a reference to a secret.
     let (plain, with_references): (BTreeSet<&str>, BTreeSet<&str>) =
         found_texts.into_iter().partition(|text| Pattern::new(text).gap_count() == 0);
     // A plain text is preferred, because the secret behind a reference may have been rotated since the response.

@@ -25,13 +25,13 @@ pub struct SearchPlan {
     pub fail: bool,
     /// Whether all stacks are searched, and not only some that the input names.
     pub all: bool,
-    /// When the search began.
+    /// When the search began. After a complete search, the last step stores it as `runs_until` of `CleanStacks`.
     pub began: Timestamp,
     /// The number of batches.
     pub batches: usize,
     /// How many stacks have not changed since they were clean.
     pub unchanged: usize,
-    /// The regions whose index of exports may have values that are not on record.
+    /// The regions whose index of exports may have values that are not on record. The last step rebuilds them.
     pub indexes: Vec<Region>,
     pub warnings: Vec<String>,
 }
@@ -103,7 +103,8 @@ pub struct BacklogProgress {
     pub informative: Vec<usize>,
     /// The objects before this position have been searched and cleaned.
     pub searched: usize,
-    /// The secrets for which the first slice was searched.
+    /// The secrets for which the first slice (a part of the backlog that fits into memory) was searched. They are
+    /// kept to compute `has_other_secrets`.
     pub secrets: Option<Vec<SecretVersions>>,
     /// Whether a later slice was searched for other secrets, or other values of them. The stack is then not remembered as clean.
     pub has_other_secrets: bool,
@@ -125,7 +126,8 @@ impl BacklogProgress {
     }
 }
 
-// Each document is stored under this name in the folder of the run. Its field `execution` says which run has written it.
+// Each document is stored under this name in the folder of the run. Where a run has several, the name gets a suffix
+// for the batch or unit. The field `execution` says which run has written a document.
 document!(SearchPlan, "scrub/plan.json", execution);
 
 document!(Batch, "scrub/batch", execution);

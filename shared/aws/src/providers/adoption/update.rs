@@ -52,7 +52,8 @@ enum Preview {
         /// Whether the change set lists no resource at all. CloudFormation may refuse to execute such a change set.
         is_empty: bool,
     },
-    /// These properties would change. The change set has been deleted.
+    /// These properties would change, such as `Instance.ImageId`. A resource that would be added or removed is listed
+    /// by its logical id alone. The change set has been deleted.
     Changes(Vec<String>),
     Refused(Refusal),
 }
@@ -77,9 +78,12 @@ impl Update<'_> {
 
     /// Begins the update and returns `None`, or returns why CloudFormation refuses the template.
     ///
-    /// A change set always comes first, to show that no property changes. If possible, that change set is executed.
-    /// Otherwise `update_directly` makes the update: if the change set is empty, if the stack policy forbids modifying
-    /// a resource, or if parameters have to be pinned.
+    /// A change set always comes first, to show that no property changes. Usually that change set is executed. In three
+    /// cases it is deleted, and `update_directly` makes the update:
+    ///
+    /// - The change set is empty, so CloudFormation may refuse to execute it.
+    /// - The stack policy forbids modifying a resource, and a change set cannot override the policy.
+    /// - The update is harmless only with the template of `pin_parameters`.
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
@@ -105,6 +109,7 @@ impl Update<'_> {
         } else {
             (template.clone(), first_preview)
         };
+        // Unlike `require_harmless`, this returns a refusal to the caller instead of failing.
         match preview {
             Preview::Harmless { change_set, .. } => self.delete_change_set(&change_set).await?,
             Preview::Changes(changed) => return Err(self.would_change_error(&changed)),
@@ -164,8 +169,9 @@ impl Update<'_> {
         }
     }
 
-    /// Gives each nested stack, at any depth, back the stack policy that the user has set. Then fails if an update of
-    /// this stack would change a resource of a nested stack.
+    /// Gives each nested stack, at any depth, back the stack policy that the user has set, in case an interrupted
+    /// adoption has replaced it (see `restore_policy`). Then fails if an update of this stack would change a resource
+    /// of a nested stack.
     async fn restore_policies_and_check_nested(&self, parent_template: &Value) -> Result<()> {
         let mut parents_to_visit = vec![(self.id().to_owned(), parent_template.clone())];
         let mut children = Vec::new();
@@ -201,7 +207,8 @@ impl Update<'_> {
         }
     }
 
-    /// Returns the refusal if a request has failed because of its template. Any other failure is an error.
+    /// Returns the refusal if a request has failed because of its template. CloudFormation shows that only in the
+    /// message, such as `Template format error: ...`. Any other failure is an error.
     fn as_refusal(&self, failure: Failure) -> Result<Refusal> {
         if failure.message.starts_with("Template") {
             return Ok(Refusal(failure.message));
@@ -249,7 +256,7 @@ impl Update<'_> {
             Err(failure) => return self.as_refusal(failure).map(Preview::Refused),
         };
 
-        // This waits without a time limit.
+        // This waits without a time limit, so the change set is no longer `Pending` afterwards.
         let has_time = || true;
         let state = self.driver().wait_for_change_set(&change_set, has_time).await;
         let state = state.map_err(|failure| failure.into_error(&self.action_description()))?;

@@ -49,7 +49,8 @@ impl Engine<'_> {
             return Err(needs_cloudformation_error(self.key(), stack_address, state));
         }
 
-        // The resource has left the stack already, so this only deletes a stack that is empty now.
+        // The resource has left the stack already, so this only deletes a stack that is empty now. The new state does
+        // not depend on that delete, so the result is ignored.
         self.host.provider(choose(Subject::Existing(state))).retain(state).await;
         let mut state = state.clone();
         state.leave_stack();
@@ -57,7 +58,7 @@ impl Engine<'_> {
     }
 
     /// Takes a custom resource out of its stack before an update that CloudFormation cannot make. Does nothing for any
-    /// other resource or update.
+    /// other resource or update. Unlike `take_out_replacement`, this does not change the record.
     pub(crate) async fn take_out_for_update(
         &self,
         target: &Target<'_>,
@@ -67,6 +68,7 @@ impl Engine<'_> {
             return Ok(End::Done);
         };
 
+        // `handler_properties` is `None` if the properties have a secret that the stack's template cannot express.
         let why = if state.properties()["ServiceToken"] != target.desired["ServiceToken"] {
             "its `ServiceToken` changes"
         } else if handler_properties(&target.desired_node(), stack_address.stack, &self.record()).is_none() {
@@ -161,22 +163,25 @@ fn is_replaced_in_stack(before: &ResourceState, current: &ResourceState) -> bool
     current.stack().is_some() && has_new_id && current.cdkd_metadata().undone_by.is_absent()
 }
 
-/// Whether cdkd has no way to carry out the operation without CloudFormation. `is_needed` says that the resource needs a
-/// CloudFormation stack because of its type or its attributes.
+/// Whether cdkd has no way to carry out the operation without CloudFormation.
 fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
     let type_name = state.type_name();
+    // cdkd can call the handler of a custom resource itself.
     if schema::is_custom(type_name) {
         return false;
     }
+
+    let needs_single_resource_stack = is_needed(type_name, state.properties());
     if operation != Operation::Delete {
         // An update also needs CloudFormation if the properties have a secret, because only CloudFormation can give one
         // to a type for which cdkd calls the service.
-        return is_needed(type_name, state.properties()) || !state.parsed_properties().secrets().is_empty();
+        return needs_single_resource_stack || !state.parsed_properties().secrets().is_empty();
     }
 
-    // cdkd can delete some of these types with a direct call to the service.
+    // cdkd can delete some of these types with a direct call to the service. A wait condition exists only in its
+    // stack, so nothing is left to delete.
     let has_direct_delete = deletes::identifiers(type_name, state.id(), state.properties()).is_some();
-    is_needed(type_name, state.properties()) && !has_direct_delete && type_name != WAIT_CONDITION
+    needs_single_resource_stack && !has_direct_delete && type_name != WAIT_CONDITION
 }
 
 /// Returns the error for a resource that only CloudFormation can change, and that has left its stack.

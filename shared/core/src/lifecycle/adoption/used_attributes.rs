@@ -67,7 +67,8 @@ impl Deploy<'_> {
     }
 
     /// Evaluates the outputs and the resources that depend on the collector's resource, so that the collector sees the
-    /// attributes that they read. Returns the unknown values that become part of a resource's name.
+    /// attributes that they read. Returns the unknown values that become part of a resource's name. The collector
+    /// leaves each value of a resource unknown, so each `Reason` tells which attribute or `Ref` is in a name.
     ///
     /// Errors are ignored here, because the step of each user reports them.
     fn evaluate_users(&self, collector: &AttributeCollector<'_>) -> Vec<Reason> {

@@ -1,12 +1,18 @@
 //! Keeps a delete that fails again and again from blocking its stack. The undeleted resource is a *leftover*.
 //!
-//! The first failure fails the deploy, and is recorded with the run's nonce (its unique id). If the delete fails in a
-//! later run too, a deploy only warns and keeps the leftover in the record. A destroy leaves it in AWS, and removes it
-//! from the record.
-//!
 //! A deploy calls `delete_or_postpone` for each delete, and a destroy calls `delete_or_abandon`. To *abandon* a
-//! resource is to remove it from the record and leave it in AWS. A leftover `needs_consent` if another try could lose
-//! something, as with a bucket or a custom resource. A deploy then repeats its delete only if the user asks for it.
+//! resource is to remove it from the record and leave it in AWS. If AWS or a handler refuses the delete, this follows:
+//!
+//! | run | no earlier failure is recorded | an earlier run has recorded a failure |
+//! |---|---|---|
+//! | deploy | fails, and records its nonce (its unique id) | warns, and keeps the leftover in the record |
+//! | destroy | fails | abandons the leftover |
+//!
+//! A deploy also abandons a leftover that no later deploy could delete. The clean-up of a rollback records a failure
+//! too, with `record_failed_delete`.
+//!
+//! A leftover `needs_consent` if another try could lose something, as with a bucket or a custom resource. A deploy then
+//! repeats its delete only if the user asks for it.
 
 use serde_json::Value;
 
@@ -89,6 +95,8 @@ impl Engine<'_> {
             return None;
         }
 
+        // `needs_consent` implies a failed delete. If the plan knew of that failure and still has the delete, the try
+        // is no surprise to the user.
         let planned_state =
             plan.delete_of(&leftover.address, &leftover.state).and_then(|planned| planned.before.as_ref());
         let was_refused_before_plan = planned_state.is_some_and(needs_consent);
@@ -122,7 +130,8 @@ impl Engine<'_> {
         let state = &recorded.state;
         let ownership = self.ownership(recorded, physical).await?;
 
-        // `needs_consent` is true only if a delete has failed before, and the type may hold data.
+        // `needs_consent` is true only if a delete has failed before, and the type may hold data. The proof is not
+        // required for a custom resource, for an attachment, or if the failure comes from this very run.
         let is_stateful_leftover =
             needs_consent(state) && !state.is_custom_leftover() && !physical.identity.is_attachment();
         let has_first_failed_in_this_run = state.failed_delete() == Some(self.nonce_of_run());

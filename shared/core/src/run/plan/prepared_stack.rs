@@ -33,10 +33,11 @@ pub struct PreparedStack {
     /// The leftovers (resources that an earlier run failed to delete) whose delete the input allows.
     #[serde(default, rename = "allowedLeftovers", skip_serializing_if = "Vec::is_empty")]
     pub allowed_leftovers: Vec<ResourceAddress>,
-    /// The fingerprints of the resources that are not deleted, because leftovers of other stacks use their values.
+    /// The resources that are not deleted, because leftovers of other stacks use their values. Each is given by its
+    /// fingerprint, a digest that identifies the physical resource in its region.
     #[serde(default, rename = "heldByLeftovers", skip_serializing_if = "BTreeSet::is_empty")]
     pub held_by_leftovers: BTreeSet<String>,
-    /// The exports that have left the template but stay for their importers, each with these stacks.
+    /// The exports that have left the template but stay for their importers. Each maps to its importing stacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retire: BTreeMap<ExportName, Vec<String>>,
     /// The most that the stack may do when it is planned again, if a guard limits that.
@@ -45,13 +46,15 @@ pub struct PreparedStack {
     /// The IAM permissions that the approved plan widens, if wider ones need an approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<ReviewedPermissions>,
-    /// Whether a stack before this one may just have changed permissions (requirement P25).
+    /// Whether a stack before this one may just have changed IAM permissions (requirement P25). They take time to
+    /// spread, so the deploy of this stack treats them as if it had just changed them itself.
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
     pub follows_permissions: bool,
     /// Whether the deletes wait for the stacks that read from this one or depend on it (requirement G13).
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
-    /// The resources of later stacks that refer to resources which this stack deletes.
+    /// The resources of later stacks that refer to resources which this stack deletes. `strong-ref-scan` checks them
+    /// before the clean-up, if `awaits_dependents` is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<Users>,
     /// The expiry that the stack gets together with the resources that move into it.

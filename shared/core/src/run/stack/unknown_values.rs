@@ -1,7 +1,8 @@
 //! Finds the names of a stack's outputs and exports before the stack is planned.
 //!
 //! Planning a run has to know early which stack will export which name. So the outputs are evaluated with a
-//! placeholder for every resource and import, which yields their names but hardly any values.
+//! placeholder for every resource and import, which yields their names but hardly any values. A deploy uses the same
+//! evaluation to find the outputs that it offers to early creates (`lifecycle::between_stacks::offers`).
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
@@ -33,6 +34,7 @@ pub(crate) fn export_names(
     if path.is_root() {
         return Ok(names);
     }
+    // A computed name counts only if it is exported already, and a new stack exports nothing yet.
     let Some(before) = before else { return Ok(names) };
 
     let deployed = ValueSources { resources: &Recorded(record), imports: &Unknown };

@@ -72,7 +72,8 @@ impl UnplannedStack {
             None => &config.notification_arns,
         };
 
-        // A parameter that is added or removed is not listed, because the resources that use it show the change.
+        // Only the parameters that exist both before and after the deploy are compared (`with_names_also_in`). If one
+        // is added or removed, the resources that use it show the change.
         let parameters = plan.parameters.stored();
 
         // The settings before and after the deploy become two JSON objects, which are compared at the end.
@@ -143,7 +144,7 @@ impl UnplannedStack {
     }
 
     /// Returns the worst case of each step that was planned with values that may still change: its properties, with
-    /// those values shown as unknown.
+    /// those values shown as unknown. They serve to find the IAM permissions that the step may widen.
     fn worst_case_properties(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Value> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
@@ -200,7 +201,8 @@ impl UnplannedStack {
         inputs_by_step
     }
 
-    /// Returns the text that a property will have after a plan, unless it may still change or has a secret.
+    /// Returns the text that a property will have after a plan, unless it may still change or has a secret. This is not
+    /// for display: `run::plan::parameters` reads the planned `Value` of an SSM parameter with it.
     pub(crate) fn certain_text(
         &self,
         plan: &Plan,
@@ -244,10 +246,12 @@ fn output_views(
     let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs_before.keys()).collect();
     let mut outputs = Vec::new();
     for name in names {
-        // An output is shown under its own name. The name under which it is exported is shown among the exports.
-        let is_export_name =
+        // `names` has an exported output twice: under its own name, and under its export name. The export name is
+        // skipped, whether it comes from the template or the record, because it is shown among the exports.
+        let is_planned_export_name =
             part.listing.entries.get(name.as_str()).is_some_and(|entry| entry.output != name.as_str());
-        if is_export_name || exports_before.contains_key(name) {
+        let is_recorded_export_name = exports_before.contains_key(name);
+        if is_planned_export_name || is_recorded_export_name {
             continue;
         }
         outputs.push(view::Published {
