@@ -12,7 +12,8 @@ use crate::findings::Findings;
 use crate::reading::{PublishedVersion, StackReading};
 
 impl StackReading<'_> {
-    /// If the resource is a Lambda function, compares its code and adds the result to `findings`.
+    /// If the resource is a Lambda function, compares its code and adds the result to `findings`. Code that is already
+    /// marked as changed by hand is not compared, because the next deploy sends it anyway.
     pub async fn compare_code(&self, resource: &Resource, state: &ResourceState, findings: &mut Findings) {
         let Some(deployed_source) = CodeSource::from_state(state) else { return };
         let comparison =
@@ -35,6 +36,7 @@ impl StackReading<'_> {
         let version = published.version;
         let deployed_source = CodeSource::from_state(published.function_state)?;
 
+        // There are no findings if the function is deleted or could not be read.
         let function_findings = published.function_findings?;
         if !function_findings.is_code_compared {
             // The report already says why the function's own code was not compared.
@@ -46,6 +48,8 @@ impl StackReading<'_> {
             return None;
         }
 
+        // This check has a hash only if it has found the function's code unchanged. Otherwise an earlier check's hash
+        // serves.
         let deployed_hash =
             function_findings.code_hash.as_ref().or_else(|| self.observations.code_hash(published.function));
         let mut version_findings = Findings::default();

@@ -224,8 +224,9 @@ impl<'s> Context<'s> {
         }
     }
 
+    /// Makes the secret reader load every secret to which the record refers. A secret that cannot be read is passed
+    /// over, and only a retryable error fails the function.
     async fn read_all_secrets_of_stack(&self) -> Result<()> {
-        // `parsed_properties` returns the properties with their dynamic references parsed.
         let properties_of_all_resources = Node::List(
             self.record.borrow().resource_states().map(|(_, state)| state.parsed_properties()).collect(),
         );
@@ -255,7 +256,7 @@ impl<'s> Context<'s> {
 }
 
 /// If the resource is an EventBridge Scheduler schedule in a group, returns it. Cloud Control does not find such
-/// schedules (requirement P23).
+/// schedules (requirement P23). The group comes from the recorded properties, and the name from `address`.
 pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
     let recorded_schedule = Schedule::from_state(address.state?)?;
     Some(Schedule { name: address.identifier.to_string(), ..recorded_schedule })

@@ -2,6 +2,8 @@
 //!
 //! The state record has a digest instead of the credential. Before a request, cdkd lists the resources to find the real identifier
 //! that matches the digest. Afterwards it removes the credential from error messages.
+//!
+//! For example, the record has `api|sha256-…` for the API key that Cloud Control calls `api|da2-secret`.
 
 use cdkd_core::provider::{ProviderResult, Refused};
 use cdkd_core::schema::secret_identifier::SecretIdentifier;
@@ -35,7 +37,6 @@ impl CloudControl {
         let mut pages = list.resource_model(json!({ property: parent }).to_string()).into_paginator().send();
 
         while let Some(page) = pages.next().await {
-            // Listing changes nothing, but if it fails, the whole call has to be retried.
             let page = page.map_err(|error| refused(&Failure::from_sdk(&error), &doing))?;
 
             let identifiers =

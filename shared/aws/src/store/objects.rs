@@ -59,7 +59,7 @@ impl Store {
         Ok((objects, has_more))
     }
 
-    /// Returns the `ETag` of an object, or `None` if it does not exist.
+    /// Returns the `ETag` of an object, or `None` if it does not exist. Unlike `head`, this fails with a `Refusal`.
     pub async fn etag_of(&self, bucket: &str, key: &str) -> Result<Option<String>, Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let response =
@@ -189,6 +189,7 @@ impl Store {
                     bucket: bucket.to_owned(),
                     key: upload_key,
                     upload_id,
+                    // Only `complete` needs the nonce.
                     nonce: String::new(),
                 };
                 parts.give_up().await;
@@ -199,7 +200,7 @@ impl Store {
 
 impl Parts {
     /// Writes a part. The first one has the number 1, and all but the last need at least 5 MB. Several parts
-    /// can be written at the same time.
+    /// can be written at the same time, and the returned future borrows nothing from `self`.
     pub fn upload_part(
         &self,
         number: i32,

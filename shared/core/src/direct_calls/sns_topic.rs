@@ -45,6 +45,7 @@ fn create(calls: &mut Calls<'_>, topic: &Value) -> OrStop<Value> {
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let arn = change.identifier;
+    // A removed attribute needs its default value, so such an update is handed to Cloud Control.
     change.must_not_remove(ATTRIBUTES)?;
     for (name, value) in attributes(change.desired, |name| change.affects(name)) {
         let input = json!({ "TopicArn": arn, "AttributeName": name, "AttributeValue": value });

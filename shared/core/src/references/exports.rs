@@ -85,6 +85,7 @@ pub fn output_entries(outputs: &IndexMap<String, OutputValue>) -> OutputEntries 
             ));
         }
 
+        // There is no second entry if the output is not exported, or is exported under its own name.
         let Some(export_name) = output.export_name.as_ref().filter(|export_name| *export_name != name) else {
             continue;
         };
@@ -251,7 +252,7 @@ impl Withdrawal {
     }
 }
 
-/// The reason why an export is taken away.
+/// The reason why the importers of an export may block a deploy. Only `NotExported` removes the name for good.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Why {
     /// The template does not export it any more. This includes an export name that is now skipped (requirement E23).
@@ -318,6 +319,7 @@ pub fn difference(
     let owned_names = owned_names(record);
     let new_export_names: IndexSet<&ExportName> = new_outputs.export_names().collect();
     let mut difference = Difference::default();
+    // `claims` and `added` differ: a name can be importable already, and yet not be owned (see `owned_names`).
     for name in &new_export_names {
         if !owned_names.contains(*name) {
             difference.claims.push((*name).to_owned());
@@ -382,6 +384,8 @@ impl Comparison<'_> {
         let deleted_resource =
             self.deleted.referred_to_by(recorded_value, provenance, self.references.named_by(name));
 
+        // A name that the template does not export is withdrawn. The exception is a plain output of a record below
+        // version 9 that stays an output, and whose resources stay too.
         if !self.new_export_names.contains(name) {
             if deleted_resource.is_none() && self.may_stay_as_plain_output(name) {
                 return ExportChange::Demoted;
@@ -426,6 +430,7 @@ impl Comparison<'_> {
     }
 
     /// Returns an address that the export's expression names, and at which a current or an old resource is deleted.
+    /// Unlike `referred_to_by`, this also counts an address that keeps its current resource.
     fn address_with_deleted_resource(&self, name: &ExportName) -> Option<ResourceAddress> {
         for address in self.references.named_by(name) {
             if self.deleted.addresses_of_deleted().any(|deleted_address| deleted_address == address) {

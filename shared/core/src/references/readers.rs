@@ -96,6 +96,7 @@ pub fn all_readers<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'
 pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
     let mut readers = Vec::new();
     for (key, extract) in records {
+        // A caller that must not miss a reader refuses unreadable records with `check_complete`.
         let Ok(extract) = extract else { continue };
         // If a resource has moved into this stack, `former_outputs` has the output values of its former stack that
         // referred to the resource.
@@ -155,8 +156,8 @@ pub(crate) fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Resu
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
-pub(crate) fn recheck_source(source: &RecordKey, now: Producer<'_>) -> Result<()> {
-    match now {
+pub(crate) fn recheck_source(source: &RecordKey, current: Producer<'_>) -> Result<()> {
+    match current {
         Producer::Gone => Err(being_destroyed(source)),
         Producer::Now(record) if record.is_being_destroyed() => Err(being_destroyed(source)),
         Producer::Now(_) | Producer::NotModified => Ok(()),
@@ -229,6 +230,8 @@ impl<'r> Downstream<'r> {
                     continue;
                 }
 
+                // This is `None` if the export is gone, or if its record is missing or unreadable. Each value that the
+                // importer has recorded with a digest then counts as outdated.
                 let current_digest = match extracts_by_key.get(&source) {
                     Some(Ok(exporter)) => exporter.exports.get(import.export()).map(digest),
                     _ => None,

@@ -10,6 +10,15 @@ use crate::address::ResourceAddress;
 
 /// A change of a record. All changes, replayed in order, bring any older version of the record to the same
 /// state.
+///
+/// In the journal, the first two variants are wrapped in their name. The others are flat, and the name of their first
+/// field tells them apart:
+///
+/// ```text
+/// {"later": {…}}
+/// {"put": "Queue", "row": {…}}
+/// {"remove": "Queue"}
+/// ```
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Change {
@@ -73,6 +82,7 @@ impl Change {
                 record.remove_resource(address);
             }
             Change::FailedUpdate { address, state, call, unanswered } => {
+                // Without an entry at this address, there is no resource on which to note the failure.
                 let Some(mut recorded) = record.resource(address) else { return };
                 if !recorded.is_same_resource(state) {
                     // The record has another physical resource at this address, which the update has not touched.

@@ -41,8 +41,10 @@ pub fn is_needed(
 impl Mover {
     /// Refuses to delete the resources that would remain in a former stack after the moves.
     ///
-    /// They may be deleted if the mapping renames the whole stack, or if the stack was never deployed successfully.
-    /// Even then, a resource with data must be named in `allowed_data_losses`.
+    /// They may be deleted in two cases. Even then, a resource with data must be named in `allowed_data_losses`.
+    ///
+    /// - The mapping renames the whole stack, cdkd has begun to empty it, and it has no termination protection.
+    /// - The stack is not renamed, was never deployed successfully, and no resource moves out of it.
     pub(super) fn refusals_of_former_stacks(&self, allowed_data_losses: &[String]) -> Vec<Error> {
         let former = self.stacks.iter().filter(|stack| stack.reason == StackReason::MoveSource);
         former.filter_map(|stack| self.refusal_of_former_stack(stack, allowed_data_losses)).collect()
@@ -52,6 +54,7 @@ impl Mover {
     fn refusal_of_former_stack(&self, stack: &MovingStack, allowed_data_losses: &[String]) -> Option<Error> {
         let name = &stack.key.stack;
         let deploy = stack.record.deploy().unwrap_or_default();
+        // A departure is the mark that a resource leaves in this record when it moves to another stack.
         let departures = stack.record.departures();
         let mut remaining: Vec<_> = stack.record.resource_states().collect();
         // The moves are already made in this record, so the empty template would delete all that it still has. Nested
@@ -74,6 +77,7 @@ impl Mover {
                 );
                 (why, hint)
             }
+            // The stack is not renamed as a whole, so nothing allows cdkd to delete the resources that do not move.
             None => {
                 let new_name = self.first_destination(stack).unwrap_or_else(|| "NEW".to_owned());
                 let why = "no move is listed for its resources".to_owned();

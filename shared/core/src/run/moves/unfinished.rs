@@ -23,7 +23,7 @@ pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     record.departures().into_iter().map(|(_, to)| RecordKey::new(to.stack, key.region.clone())).collect()
 }
 
-/// Refuses to destroy the destination stack of a move while the `former` stack has the departure, and so may still
+/// Refuses to destroy `key`, the destination of a move, while the source (`former`) has the departure, and so may still
 /// use the resource.
 pub(crate) fn refusal_to_destroy_destination(
     key: &RecordKey,
@@ -34,6 +34,7 @@ pub(crate) fn refusal_to_destroy_destination(
     let is_still_shared = |address: &&ResourceAddress| {
         record.resource(address).is_some_and(|state| former_record.has_departure_of(&state))
     };
+    // `judge` passes the partners of all stacks of the run, but a move stays within one region.
     if former.region != key.region {
         return None;
     }
@@ -41,7 +42,7 @@ pub(crate) fn refusal_to_destroy_destination(
     Some(move_not_finished(key, &format!("`{address}` from {former}")))
 }
 
-/// Refuses to destroy the source stack of a move until the destination (`new`) has been deployed with the resource,
+/// Refuses to destroy `key`, the source of a move, until the destination (`new`) has been deployed with the resource,
 /// which sets `published` in the arrival. Until then, the moved resource may depend on resources of the source.
 pub(crate) fn refusal_to_destroy_source(
     key: &RecordKey,
@@ -52,6 +53,7 @@ pub(crate) fn refusal_to_destroy_source(
     let awaits_deploy_of_destination = |state: &ResourceState| {
         record.has_departure_of(state) && state.arrival().is_some_and(|arrival| !arrival.published)
     };
+    // A move stays within one region.
     if new.region != key.region {
         return None;
     }

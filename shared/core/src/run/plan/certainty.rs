@@ -34,6 +34,7 @@ impl Certainty {
     /// write nothing.
     pub fn add(&mut self, stack: &UnplannedStack, planned: &Planned, is_idle: bool) -> bool {
         let inputs_stay_valid = self.inputs_stay_valid(stack, planned);
+        // An import that is not known yet makes the plan as a whole uncertain. Single values can be certain even so.
         let is_certain = inputs_stay_valid && !awaits_unknown_imports(planned);
         if inputs_stay_valid {
             let rerouted = rerouted_exports(stack);
@@ -52,6 +53,7 @@ impl Certainty {
     /// Whether a stack is certain to use no outdated value of another stack: its record already has the values that its
     /// plan imports and reads, and no earlier stack of the run can change them.
     pub fn has_current_imports(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
+        // Only the simulation switches safeguards off. Without this one, no stack counts as current.
         Safeguard::SpareCurrentConsumers.is_on()
             && !awaits_unknown_imports(planned)
             && self.are_imports_certain(planned)

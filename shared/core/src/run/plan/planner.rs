@@ -38,7 +38,8 @@ pub struct RunPlanner<'c> {
     retired: DroppedExports,
     /// Tracks which planned values cannot change any more during the run.
     certainty: Certainty,
-    /// Whether the run removes an export or a resource that other stacks may use.
+    /// Whether the run removes an export, or a stack added so far deletes a resource that other stacks may use. A
+    /// follower with left-over imports then has to be deployed, because they could block the removal.
     removes_exports_or_resources: bool,
     /// The plan or the error of each stack that was added, except for the skipped followers.
     deployments: Vec<Result<Deployment>>,
@@ -54,6 +55,7 @@ impl<'c> RunPlanner<'c> {
         planned_stacks: PlannedStacks,
         retired: DroppedExports,
     ) -> Self {
+        // A retired export keeps its name, so no other stack may take it.
         let dropped = &planned_stacks.dropped() - &retired;
         Self {
             config,
@@ -116,6 +118,7 @@ impl<'c> RunPlanner<'c> {
     fn pass_on_to_later_stacks(&mut self, stack: &UnplannedStack, planned: &Planned) {
         self.removes_exports_or_resources |= !planned.deleted.is_empty();
         let is_idle = !planned.plan.has_steps();
+        // The result is not needed here. The call notes which values are certain, for `has_current_imports`.
         self.certainty.add(stack, planned, is_idle);
 
         for (path, part) in &planned.parts {
@@ -141,7 +144,8 @@ impl<'c> RunPlanner<'c> {
     }
 
     /// Returns the plan of the run. `record_digests` has the digests of the records before any move, if the plan is
-    /// saved or compared with a saved one. Otherwise it is empty, and the stacks get no `basis`.
+    /// saved or compared with a saved one. Otherwise it is empty, and the stacks get no `basis`. `paths` has the
+    /// construct paths of each stack's resources.
     ///
     /// # Errors
     /// Returns the planning errors of all stacks, combined.
@@ -166,9 +170,9 @@ impl<'c> RunPlanner<'c> {
         let mut stacks = Vec::new();
         for deployment in deployments {
             let Deployment { stack, planned } = &deployment;
-            let config = &stack.stack.inputs.config;
+            let stack_config = &stack.stack.inputs.config;
             let basis = record_digests.get(stack.key()).map(|digest| {
-                Basis::new(digest.clone(), config.settings_for_saved_plan(), &planned.plan, &keys)
+                Basis::new(digest.clone(), stack_config.settings_for_saved_plan(), &planned.plan, &keys)
             });
             let paths = paths.remove(stack.key()).unwrap_or_default();
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });

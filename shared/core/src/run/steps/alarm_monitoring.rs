@@ -1,5 +1,5 @@
-//! The decisions of the step `watch`, which monitors the CloudWatch alarms of a deploy, and the report on the
-//! rollback that an alarm causes.
+//! The timing and the errors of the step `watch`, which monitors the CloudWatch alarms of a deploy, and the report on
+//! the rollback that an alarm causes.
 //!
 //! The step runs after all stacks are applied and [staged](super::stage), and before their outputs become visible. An
 //! alarm also interrupts an apply. The run then restores all its stacks, producers first, deletes what it has
@@ -33,6 +33,7 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
         // The detail has the ARN of the run that will report on the rollback. `RollbackReport::is_due` looks for it.
         return error.detail("rollback", RollbackReport::run_of(run).execution);
     }
+    // The command names only the run, and no stacks.
     let mut undo_command = rollback::command_to_undo_run([], &run.name);
     if options.on_export_change == OnExportChange::Follow {
         undo_command = undo_command.updating_consumers();
@@ -74,7 +75,7 @@ impl RollbackReport {
     pub const SUCCESS: &str = "the rollback succeeded, and the stacks are as they were before";
 
     /// Returns the run that reports on a deploy. Its name depends only on the ARN of the deploy, so it is known before
-    /// the `save-state` function starts that run.
+    /// the `save-state` function starts that run. It is `alarm-` and the first 24 characters of the digest of that ARN.
     pub fn run_of(deploy: &Run) -> Run {
         let digest = Digest::compute(deploy.execution.as_bytes());
         let name: String = format!("{}{digest}", Self::PREFIX).chars().take(30).collect();

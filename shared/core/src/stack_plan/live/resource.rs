@@ -22,8 +22,8 @@ use crate::state::tree::NESTED;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resource {
     pub address: ResourceAddress,
-    /// Which part of the resource it is, if cdkd deploys it as several ones (`AWS::IAM::Policy`). It is empty
-    /// otherwise.
+    /// Which part of the resource it is, if cdkd deploys it as several ones. For example, `RoleName:a` is the part of
+    /// an `AWS::IAM::Policy` on the role `a`. It is empty otherwise.
     pub part: String,
     pub type_name: ResourceType,
     pub identifier: PhysicalId,
@@ -104,8 +104,9 @@ pub fn readable_resources(
             accepted: state.changed_by_hand().map(str::to_owned).collect(),
         };
 
+    let deployed_properties = deployed(state);
     // Resource attributes such as `CreationPolicy` are recorded among the properties, but AWS does not return them.
-    let mut properties = single_resource_stack::without_resource_attributes(type_name, deployed(state));
+    let mut properties = single_resource_stack::without_resource_attributes(type_name, deployed_properties);
 
     // A policy on several roles is read as one resource for each role.
     if let Some(parts) = schema::expand(type_name, &properties) {
@@ -117,7 +118,8 @@ pub fn readable_resources(
 
     let has_read_handler =
         schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
-    if !has_read_handler && !direct_calls::lacks_cloud_control(type_name) {
+    let is_read_through_service = direct_calls::lacks_cloud_control(type_name);
+    if !has_read_handler && !is_read_through_service {
         return Err("AWS does not support reading resources of this type");
     }
 

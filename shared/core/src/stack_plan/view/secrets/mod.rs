@@ -4,8 +4,11 @@
 //! would show it as the old value, for example in the comment on a pull request. `earlier` finds such values, and this file masks
 //! them: first in the view of their own stack (`mask_view`), and then in all views of the run ([`mask_secrets`]).
 //!
-//! An `EarlierSecrets` has the values to mask in one resource or stack. The distinctive ones among them are
-//! [`Plaintexts`], which are masked in the whole run.
+//! Between these two, `mask_imported` and `collect_restored_plaintexts` find the values that an import or a rollback
+//! shows to be secrets.
+//!
+//! An `EarlierSecrets` has the values to mask in one resource or stack, and its method `compare` finds them. Its field
+//! `everywhere` has the distinctive ones among them. These [`Plaintexts`] are masked in the whole run.
 //!
 //! Users can also read the plan documents of a dry run, which have whole steps instead of views.
 //! `run/plan/view/masked.rs` masks those with `mask_output_values` and `mask_steps`.
@@ -27,7 +30,7 @@ use crate::stack_plan::permission_changes::PermissionChange;
 use crate::stack_plan::{Operation, Phase, Plan, Step};
 use crate::state::ResourceState;
 
-/// The settings of a stack that have values of the app.
+/// The path prefixes of the stack settings that have values of the app, as in `Parameters.DbPassword`.
 const SETTINGS_WITH_VALUES: [&str; 2] = ["Parameters.", "Tags."];
 /// The fields of a resource state that have no values of the app.
 const STRUCTURAL_FIELDS: [&str; 5] =
@@ -101,6 +104,7 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     for step in &mut *steps {
         let mut secrets = earlier_secrets_in_step(step);
         plaintexts.extend(&secrets.everywhere);
+        // What the next line finds is masked only in this step, because `plaintexts` is extended before it.
         compare_with_successors(step, &steps_with_secrets, &mut secrets);
         if !secrets.is_empty() {
             edit_state_before(step, &|value| secrets.mask(value));
@@ -208,12 +212,14 @@ fn edit_state_before(step: &mut Step, change: &dyn Fn(&mut Value)) {
     step.before = ResourceState::from_value(&document);
 }
 
+/// Masks only the earlier side of each difference.
 fn mask_differences<'d>(differences: impl IntoIterator<Item = &'d mut Difference>, secrets: &EarlierSecrets) {
     for before in differences.into_iter().filter_map(|difference| difference.before.as_mut()) {
         secrets.mask(before);
     }
 }
 
+/// Masks the earlier values of one resource: in its properties, overwritten live values, statements and permissions.
 fn mask_resource(view: &mut StackView, id: &str, secrets: &EarlierSecrets) {
     for resource in view.resources.iter_mut().filter(|resource| resource.id == id) {
         mask_differences(&mut resource.properties, secrets);
@@ -242,6 +248,7 @@ fn mask_resource(view: &mut StackView, id: &str, secrets: &EarlierSecrets) {
     }
 }
 
+/// Finds and masks the earlier values of the parameters and tags that become secrets.
 fn mask_settings(view: &mut StackView) {
     for prefix in SETTINGS_WITH_VALUES {
         let mut sides = BeforeAndAfter::default();
@@ -267,6 +274,7 @@ fn without_list_index(path: &str) -> &str {
     }
 }
 
+/// Finds and masks the earlier values of the outputs that become secrets.
 fn mask_outputs(view: &mut StackView) {
     let mut sides = BeforeAndAfter::default();
     for output in view.published() {
@@ -279,6 +287,7 @@ fn mask_outputs(view: &mut StackView) {
     view.plaintexts.extend(&secrets.everywhere);
 }
 
+/// Masks the plaintexts in all values and physical ids of a view, whether they are earlier or new ones.
 fn mask_everywhere(view: &mut StackView, plaintexts: &Plaintexts) {
     if plaintexts.is_empty() {
         return;
