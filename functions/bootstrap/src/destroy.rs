@@ -31,6 +31,9 @@ const MAX_CONCURRENT_READS: usize = 32;
 const MAX_NAMES_IN_REFUSAL: usize = 20;
 
 /// Deletes the storage, or in a dry run only lists what would be deleted.
+///
+/// The response has a `message` and `done`, which is true once nothing is left to delete. `deleted` lists what is gone.
+/// In a dry run, or if the time has run out, `would` lists what is to be deleted instead.
 pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {
     let state_bucket = Bucket::for_state(invocation).await?;
     if !state_bucket.exists().await? {
@@ -299,6 +302,7 @@ async fn records_that_may_use(
 
     let mut keys_of_possible_users = Vec::new();
     while let Some((key, object)) = reads.next().await {
+        // A record that was deleted since the listing uses nothing.
         let Some(object) = object? else { continue };
         let text = String::from_utf8_lossy(&object.body);
         let is_json_object = serde_json::from_str::<Value>(&text).is_ok_and(|record| record.is_object());

@@ -35,7 +35,8 @@ pub(crate) struct Findings {
     /// The hash of a function's code, if the code is unchanged. It is stored in the observations, so that the next
     /// check need not download the code.
     pub code_hash: Option<CodeHash>,
-    /// Whether the resource is a Lambda function whose code could be compared.
+    /// Whether the resource is a Lambda function whose code could be compared. If not, the code of its versions is not
+    /// judged either.
     pub is_code_compared: bool,
     /// Whether the resource is a Lambda version that was published while its function had hand-patched code.
     pub has_frozen_patch: bool,

@@ -28,6 +28,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     let mut warnings = plan.warnings.clone();
     let covers_all_stacks = plan.all;
     if covers_all_stacks {
+        // An upload with a secret is the user's file, so no scrub changes it. Its warning is repeated until it is gone.
         for warning in uploads::earlier_warnings(invocation, plan.dry_run).await? {
             let is_reported = examined.iter().any(|result| result.warnings.contains(&warning));
             if !is_reported {
@@ -69,7 +70,8 @@ fn log_metrics(report: &Report) {
     }
 }
 
-/// Returns the results of a batch. A unit without a result is reported as not examined.
+/// Returns the results of a batch. A *unit* is the documents of one owner, such as a stack. A unit without a result is
+/// reported as not examined.
 async fn read_batch_results(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
@@ -107,8 +109,8 @@ async fn correct_indexes(
     uncorrected
 }
 
-/// Returns the regions whose indexes `list` found changed, and those with a stack in which a secret was found, whether
-/// it was removed (`Cleaned`) or had to stay (`Left`).
+/// Returns the regions whose indexes the action `list` found changed, and those with a stack in which a secret was
+/// found, whether it was removed (`Cleaned`) or had to stay (`Left`).
 fn regions_to_correct<'r>(plan: &'r SearchPlan, examined: &'r [Examined]) -> BTreeSet<&'r Region> {
     let mut regions: BTreeSet<&Region> = plan.indexes.iter().collect();
     for result in examined {
@@ -129,6 +131,7 @@ async fn remember_clean_stacks(
     examined: &[Examined],
     uncorrected: &BTreeSet<Region>,
 ) -> Result<()> {
+    // Each region has one document. A region with a changed index needs an update of it even without any result.
     let mut by_region: BTreeMap<&Region, Vec<&Examined>> = BTreeMap::new();
     for region in &plan.indexes {
         by_region.entry(region).or_default();

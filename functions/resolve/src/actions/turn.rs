@@ -79,6 +79,7 @@ pub(crate) async fn deploy(
     // CloudFormation allows one owner for an export name. So the proxy stack of `New` can get `VpcId` only after the
     // name has left the proxy stack of `Old`.
     planned.note_arriving_exports(&dropped_exports);
+    // The handshake also needs the names that this stack gives up, because its own nested stacks may take them.
     dropped_exports.extend(planned.dropped());
     // Add to the plan what the checks of the run have decided about this stack.
     planned = planned.at_turn(prepared_stack, settings::now());
@@ -92,6 +93,7 @@ pub(crate) async fn deploy(
         // A stack of the run may import a value that changes, because it gets the new value in its own turn. But an
         // unchanged stack gets no turn, so the handshake treats it as outside of the run.
         let stacks_of_run = stacks_with_turns(&config, prepared);
+        // The handshake also returns the reference to this stack that the next step has to get.
         let handshake;
         (handshake, stack) = writer
             .deploy_handshake(run, &stack, intent, stacks_of_run, dropped_exports, &unpublished_outputs)
@@ -99,8 +101,8 @@ pub(crate) async fn deploy(
         planned = planned.after_handshake(handshake);
     }
 
-    // For example, this stack replaces a queue whose ARN another stack of the run imports. The old queue has to stay
-    // until that stack is deployed.
+    // A replaced resource has to stay while another stack of the run uses it. For example, this stack replaces a queue
+    // whose ARN such a stack imports. `among_other_stacks` notes the steps for which that may happen.
     if config.stacks().len() > 1 {
         planned = planned.among_other_stacks();
     }

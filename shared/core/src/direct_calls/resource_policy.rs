@@ -68,6 +68,8 @@ fn find_on_topic(calls: &mut Calls<'_>, policy: &Value) -> OrStop<Option<String>
     if has_policy { Ok(Some(text(policy, "TopicArn").to_owned())) } else { Ok(None) }
 }
 
+/// Whether an attribute of a topic, such as `{"key": "Policy", "value": "{…}"}`, is a policy other than the default
+/// one. Only the `Id` of the policy decides that.
 fn is_custom_topic_policy(attribute: &Value) -> bool {
     if attribute["key"] != "Policy" {
         return false;

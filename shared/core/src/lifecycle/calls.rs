@@ -173,6 +173,7 @@ impl Engine<'_> {
                 request.busy_until = state.busy_until();
             }
 
+            // This refuses a request that would write a placeholder to AWS.
             super::last_check::check(provider, &request)?;
             request.provider = provider;
             request.versions = self.read_secrets_of_call(&request).await?;
@@ -240,6 +241,7 @@ impl Engine<'_> {
         let mut identities = identities.clone();
         let mut locked = Locked::new();
 
+        // The loop is skipped if there is nothing to lock. Otherwise it ends once the set has stopped growing.
         while !identities.is_empty() {
             locked = self.lock(&identities).await;
 
@@ -440,6 +442,8 @@ impl Engine<'_> {
             }
             Effect::Discard(remains) => {
                 let tainted = RecordedResource::pending(remains.address(), &remains.state);
+                // `None` means that the delete has failed. The resource then stays in the record, and the create is
+                // not tried again.
                 let may_try_again = Box::pin(self.delete_tainted_or_warn(&tainted)).await?.is_some();
                 return Ok(Reply::Discarded(may_try_again));
             }
@@ -541,6 +545,7 @@ impl Engine<'_> {
 
     /// Writes entries of a call to the journal, and updates the call's own copy of it.
     async fn write_entries(&self, mut entries: Vec<Entry>, running: &mut RunningCall) -> Result<()> {
+        // Only tests switch a safeguard off.
         if !Safeguard::UndoFailedUpdates.is_on() {
             entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
         }
@@ -559,6 +564,8 @@ impl Engine<'_> {
             self.append(entries.clone()).await?;
         }
 
+        // An outcome ends this try. `forget` lets the provider clean up, such as the response of a custom resource's
+        // handler. The intent is still open in the call's own copy, which gets the entries only below.
         if let Some(Entry::Outcome { outcome, .. }) = entries.first()
             && let Some(intent) = running.open_intent()
         {

@@ -61,7 +61,8 @@ const BLOCKING_RESOURCE_FIELDS: [(&str, Problem); 6] = [
 const BLOCKING_STACK_FIELDS: [(&str, Problem); 2] =
     [("supersededResources", UNFINISHED_CHANGE), ("pendingMovesOut", UNFINISHED_CHANGE)];
 
-/// The fields that are dropped, because only one of the npm tool and cdkd keeps them up to date.
+/// The fields that are dropped, because only one of the npm tool and cdkd keeps them up to date. `convert` first
+/// takes the stack id and the termination protection from them.
 const STALE_RESOURCE_FIELDS: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
 const STALE_STACK_FIELDS: [&str; 8] = [
     "holds",
@@ -140,6 +141,7 @@ fn obstacle(location: &str, field: &str, Problem { reason, hint }: Problem) -> E
 
 /// Returns an error for each field in `problems_by_field` that is set in `object`.
 fn blocking_fields(location: &str, object: &Value, problems_by_field: &[(&str, Problem)]) -> Vec<Error> {
+    // A missing field reads as null.
     let unset_values = [json!(null), json!(false), json!([]), json!({})];
 
     let mut errors = Vec::new();
@@ -158,6 +160,8 @@ fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
         errors.extend(blocking_fields(&format!("`{logical_id}` of {key}"), state, &BLOCKING_RESOURCE_FIELDS));
     }
 
+    // The field has the dynamic references of each output, as in
+    // `{"Url": {"{{resolve:ssm:/url}}": {"region": "eu-west-1"}}}`.
     for (output, references) in fields(&document["outputReferenceProvenance"]) {
         if fields(references)
             .any(|(reference, origin)| is_named_secret_of_other_region(reference, origin, key))

@@ -61,7 +61,8 @@ impl<'a> Adoption<'a> {
             return None;
         }
 
-        // These texts are public anyway, so an attribute that only repeats one of them is no secret.
+        // The stack id, the physical ids, the properties and the two booleans are public anyway. So an attribute that
+        // only repeats one of them is no secret.
         let mut visible = KnownTexts::default();
         visible.add_all(&json!([stack_id, self.stack.resources, state.properties(), true, false]));
         // The outputs of the resource's own stack, which may be nested, or of the root stack may show the values.
@@ -120,6 +121,7 @@ impl Engine<'_> {
             }
         }
 
+        // The parts are read here. An adoption tolerates it if all of them are missing, but an import fails.
         if let Some(adoption) = adoption {
             self.leave_out_missing_parts(step, &mut state).await?;
             self.add_what_cloudformation_knows(target.address, resource, &mut state, adoption).await?;
@@ -252,7 +254,7 @@ impl Engine<'_> {
     ///
     /// CloudFormation cannot import a custom resource. So if the resource leaves, a later release (the return of the
     /// stack to CloudFormation) sends its handler a second `Create`. The resource stays if that could do harm (see
-    /// `keeps_custom_resource`), unless a secret in its properties prevents it. In the last case, this warns.
+    /// `keeps_custom_resource`). If a secret in its properties keeps it from staying, this warns and returns false.
     fn does_custom_resource_stay(
         &self,
         address: &ResourceAddress,
@@ -270,10 +272,9 @@ impl Engine<'_> {
         let properties = state.parsed_properties();
         let stack_address = adoption.address_in_cloudformation(address);
         let record = self.record();
+        let can_pass_secrets = |stack: &str| handler_properties(&properties, stack, &record).is_some();
         let can_stay = are_secrets_written_in_template(resource, &properties)
-            && Address::parse(&stack_address).is_some_and(|stack_address| {
-                handler_properties(&properties, stack_address.stack, &record).is_some()
-            });
+            && Address::parse(&stack_address).is_some_and(|parsed| can_pass_secrets(parsed.stack));
         if !can_stay {
             let warning = format!(
                 "the custom resource `{address}` has a secret in its properties, so the adoption takes it \
@@ -359,8 +360,8 @@ impl Engine<'_> {
     /// AWS shows such keys to everybody.
     pub(in crate::lifecycle) async fn reveal_attribute_keys(&self, state: &mut ResourceState) -> Result<()> {
         for hidden_key in hidden_keys(state) {
-            let text = pieces(&hidden_key);
-            let plain_key = self.read_new_secret(|| self.host.reveal(&text)).await?;
+            let key_with_secrets = pieces(&hidden_key);
+            let plain_key = self.read_new_secret(|| self.host.reveal(&key_with_secrets)).await?;
             // The key is replaced in the JSON text. The quotes and the colon make it match only as a key.
             let [hidden_key, plain_key] =
                 [hidden_key, plain_key].map(|text| format!("{}:", Value::from(text)));

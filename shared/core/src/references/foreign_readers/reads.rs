@@ -37,9 +37,10 @@ pub struct ForeignRead {
 impl ForeignRead {
     /// Whether this call may read an output of the stack `key`. An unknown argument matches anything.
     pub(super) fn may_read_output(&self, key: &RecordKey, output: &str) -> bool {
-        self.stack.as_deref().is_none_or(|name| name == key.stack.as_str())
-            && self.region.as_deref().is_none_or(|name| name == key.region.as_str())
-            && self.output.as_deref().is_none_or(|name| name == output)
+        let may_equal = |argument: Option<&str>, name: &str| argument.is_none_or(|known| known == name);
+        may_equal(self.stack.as_deref(), key.stack.as_str())
+            && may_equal(self.region.as_deref(), key.region.as_str())
+            && may_equal(self.output.as_deref(), output)
     }
 
     /// Whether this call is known to read from one of the `stacks` in `region`. Unlike in `may_read_output`, an unknown
@@ -135,7 +136,8 @@ impl ForeignStack<'_> {
         }
     }
 
-    /// Evaluates an `Fn::Sub`.
+    /// Evaluates an `Fn::Sub`. The result is unknown if the pattern names a resource, or has an escape such as
+    /// `${!Name}`, because neither is a variable or a parameter.
     fn substitute(&self, pattern: &Value, variables: &Value) -> Option<String> {
         let pattern = self.evaluate(pattern)?;
         let mut pieces = pattern.split("${");

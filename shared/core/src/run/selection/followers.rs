@@ -90,7 +90,9 @@ impl RunStacks {
             }
         }
 
-        self.selection.add(followers, &search.producers.0)
+        // Each follower is deployed after the stacks whose values it uses.
+        let producers_by_stack = &search.producers.0;
+        self.selection.add(followers, producers_by_stack)
     }
 
     /// Returns the revision of a consumer. If the consumer cannot follow, it adds a notice that says why, and returns `None`.

@@ -37,7 +37,7 @@ pub struct StackChanges {
     /// What the stack reads from others, as its record will list it.
     pub reads: imports::Reads,
     /// The names of the outputs and exports whose values no step can change or remove. `new` leaves the set empty, and
-    /// `set_certain` fills it.
+    /// `set_certain` fills it. `run/plan/certainty.rs` reads it, to tell whether the plan of a consumer may change.
     pub certain: BTreeSet<String>,
 }
 
@@ -74,6 +74,7 @@ impl StackChanges {
 }
 
 impl Planned {
+    /// Combines a plan with its effects. `record` is the state from which the plan was made.
     pub fn new(plan: Plan, parts: IndexMap<StackPath, StackChanges>, record: &Record) -> Self {
         let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
 
@@ -121,8 +122,9 @@ impl Planned {
     /// Whether the stack has an export on record, and goes on exporting it.
     pub fn keeps_export(&self, name: &str) -> bool {
         self.parts.values().any(|part| {
-            part.listing.export_names().any(|export| export == name)
-                && part.difference.added.iter().all(|added| added != name)
+            let will_be_exported = part.listing.export_names().any(|export| export == name);
+            let is_on_record = part.difference.added.iter().all(|added| added != name);
+            will_be_exported && is_on_record
         })
     }
 

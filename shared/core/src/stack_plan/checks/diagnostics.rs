@@ -145,10 +145,12 @@ fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<Fi
         (None, [only]) if only.top().ends_with("Name") => {
             (only.top(), schema::identifier(&schema, &step.desired)?)
         }
-        // Such a type is a setting of an account or of another resource. A read always succeeds, and so proves no conflict.
+        // Any other type has no name to look up. It may be a setting of an account or of another resource, whose read
+        // always succeeds, and so proves no conflict.
         (None, _) => return None,
     };
 
+    // A replacement that keeps its name would only find its own old resource under that name.
     if let Some(old) = &step.before {
         let is_renamed = changed(&step.type_name, old.properties(), &step.desired)
             .iter()

@@ -198,8 +198,8 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
 /// the value is known after the deploy of `Data`. It gets the text from the view of `Data`, which names the bucket.
 pub(crate) fn fill_in_planned_imports(views: &mut [StackView]) {
     // This map has the planned outputs of the stacks that the loop has passed. Each key is the reason that a consumer
-    // shows for the unknown import, such as "known after the deploy of {stack} as {name}". `reason_why_unknown` builds that
-    // text for both sides.
+    // shows for the unknown import, such as "known after the deploy of {stack} as {name}". `reason_why_unknown`
+    // builds that text for both sides.
     let mut planned_outputs = BTreeMap::<String, String>::new();
     for view in views {
         fill_in_imports(view, &planned_outputs);
@@ -208,7 +208,8 @@ pub(crate) fn fill_in_planned_imports(views: &mut [StackView]) {
 }
 
 fn fill_in_imports(view: &mut StackView, planned_outputs: &BTreeMap<String, String>) {
-    // An import may turn out to be a secret. Its earlier value then has to be masked.
+    // An import may turn out to be a secret. Its earlier value then has to be masked. `mask_imported` needs the view
+    // from before the imports were filled in, so that view is copied only if any planned output has a secret.
     let may_import_secret = planned_outputs.values().any(|value| secrets::has_secret(value));
     let without_imports = may_import_secret.then(|| view.clone());
 
