@@ -57,7 +57,10 @@ async fn needs_conversion(invocation: &Invocation, key: &RecordKey) -> Result<bo
 /// Refuses a stack that is named together with stacks of the npm tool, unless an earlier run has already converted it.
 async fn refuse_unless_converted(invocation: &Invocation, key: &RecordKey) -> Result<()> {
     let is_on_record = invocation.state.records().read(key).await?.is_some();
-    if !is_on_record || invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await? {
+    // A stack that is on record and still has resources in CloudFormation has to be adopted from there.
+    let is_converted =
+        is_on_record && !invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await?;
+    if !is_converted {
         let message = format!(
             "{key} cannot be adopted with the other stacks that you named: they were deployed \
              by the npm package `cdkd` (a different tool from `cdkdctl`), and {key} was not"

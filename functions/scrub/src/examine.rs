@@ -92,7 +92,7 @@ impl<'e> Examiner<'e> {
     }
 
     /// Whether an earlier invocation has saved its findings for a unit, which it does just before it removes the
-    /// secrets. `part` is the unit's name in the scrub's documents.
+    /// secrets. `part` names the unit by its batch and its position in that batch, such as `3-17`.
     pub fn has_removed_before(&self, part: &str) -> bool {
         self.findings_of_earlier_tries
             .contains(&self.run.document_key(&format!("{}-{part}.json", BeforeRemoval::NAME)))
@@ -120,6 +120,7 @@ impl<'e> Examiner<'e> {
             let outcomes = concurrently(UNITS_AT_ONCE, searches).await;
 
             let mut errors = Vec::new();
+            // The units that were not begun are the last ones, and have no outcome. `zip` leaves them out.
             for (position, outcome) in positions.into_iter().zip(outcomes) {
                 match outcome {
                     Ok(Some(examined)) => result.add(position, examined),
@@ -151,6 +152,7 @@ impl<'e> Examiner<'e> {
         stack_verdicts: &StackVerdicts,
     ) -> Result<Option<Examined>> {
         let kilobytes = u32::try_from(Division::new(unit).bytes_at_once() / 1000).unwrap_or(u32::MAX);
+        // A unit above the limit would wait for ever. It takes all permits instead, and so is examined alone.
         let _memory_permits = self.memory.acquire_many(kilobytes.clamp(1, KILOBYTES_AT_ONCE)).await;
         // The wait for memory may have used up the time.
         if !self.may_begin(position) {

@@ -153,7 +153,8 @@ impl<'a> Participant<'a> {
         destroy_intent(&self.session.key, &self.records_before, retained)
     }
 
-    /// Writes the intent into the records.
+    /// Writes the intent into the records. The reply says whether a record has changed, and whether any of them marks
+    /// an export as withdrawn.
     async fn write_intent(&self) -> Result<Reply> {
         let mut records = self.records.lock().await;
         if let Some(DeployIntent { planned, config }) = self.deploy {
@@ -207,7 +208,8 @@ impl<'a> Participant<'a> {
 struct HandshakeEffects<'a> {
     participants: Vec<Participant<'a>>,
     other_stacks: CatalogEffects<'a>,
-    /// Whether writing a participant's records has failed.
+    /// Whether writing a participant's records has failed. `deploy_handshake` reads this to tell a failed write from a
+    /// refusal.
     has_failed_save: Cell<bool>,
 }
 

@@ -22,6 +22,8 @@ use crate::{Aws, Invocation};
 
 /// How long the credentials of a role are valid, in seconds. AWS allows no shorter time.
 const CREDENTIALS_LIFETIME_SECONDS: i32 = 900;
+/// How long before their expiry the cache gives up credentials, so that reads that have begun can finish.
+const EXPIRY_MARGIN_SECONDS: i32 = 60;
 
 /// The credentials of a role, and the time until which they are used.
 #[derive(Clone)]
@@ -46,6 +48,8 @@ impl Invocation {
             .to_builder()
             .credentials_provider(SharedCredentialsProvider::new(assumed.credentials))
             .build();
+        // Records are read through `store`. The client of Cloud Control keeps the function's own credentials, and the
+        // caches begin empty.
         let aws = Aws {
             store: self.aws.store.with(&config, &settings),
             cloud_control: Rc::clone(&self.aws.cloud_control),
@@ -109,8 +113,8 @@ impl Invocation {
             "cdkd",
         );
 
-        // The cache gives up the credentials a minute before they expire, so that reads that have begun can finish.
-        let usable_for = Duration::from_secs((CREDENTIALS_LIFETIME_SECONDS - 60).unsigned_abs().into());
+        let usable_for =
+            Duration::from_secs((CREDENTIALS_LIFETIME_SECONDS - EXPIRY_MARGIN_SECONDS).unsigned_abs().into());
         Ok(AssumedRole { credentials, usable_until: asked_at + usable_for })
     }
 }

@@ -35,7 +35,8 @@ pub trait ObjectApi {
     /// Returns the size, the `ETag` and the time of an object, without its content.
     fn head<'a>(&'a self, bucket: &'a str, key: &'a str) -> Response<'a, Listed>;
 
-    /// Writes an object with a nonce in its metadata, and returns its `ETag`.
+    /// Writes an object with a nonce in its metadata, and returns its `ETag`. By the nonce, the store recognizes its
+    /// own write if the SDK has repeated it.
     fn put<'a>(
         &'a self,
         bucket: &'a str,
@@ -192,7 +193,7 @@ impl ObjectApi for S3 {
                 .send()
                 .await
                 .map_err(|error| Failure::from_sdk(&error))?;
-            // `collect` would need the memory twice.
+            // The body is read piece by piece, because `ByteStream::collect` would need the memory twice.
             let mut body =
                 Vec::with_capacity(usize::try_from(size_or_zero(response.content_length)).unwrap_or(0));
             while let Some(piece) = response.body.next().await {
@@ -329,11 +330,13 @@ impl ObjectApi for S3 {
             let page = response.map_err(|error| Failure::from_sdk(&error))?;
             let versions = page.versions.unwrap_or_default().into_iter().map(|version| StoredObject {
                 key: version.key.unwrap_or_default(),
+                // `null` is S3's id for a version that was written while the bucket had no versioning.
                 version: Some(version.version_id.unwrap_or_else(|| "null".to_owned())),
                 etag: version.e_tag.unwrap_or_default(),
                 size: size_or_zero(version.size),
                 modified: timestamp(version.last_modified),
                 current: version.is_latest == Some(true),
+                // `known` means that an earlier scrub has found the version clean, which S3 cannot tell.
                 known: false,
             });
 

@@ -1,6 +1,6 @@
 //! Creates and deletes the `AWS::ApiGatewayV2::Route` and `AWS::ApiGatewayV2::Integration` of HTTP and WebSocket APIs
 //! by direct calls, which are faster than Cloud Control. Neither type has tags. So a repeated create recognizes a route
-//! by its key, and an integration by a token in its description.
+//! by its key, and an integration by a *mark* in its description, which identifies the create.
 //!
 //! Source: Amazon API Gateway Version 2 API Reference.
 
@@ -76,6 +76,7 @@ pub(super) const INTEGRATION: ServiceType = ServiceType {
     }),
 };
 
+/// An integration is created with the mark in its description. Once the journal has its id, an update removes the mark.
 const MARKED_INTEGRATION: MarkedType = MarkedType {
     list: ApiGatewayV2.idempotent("GetIntegrations"),
     create: ApiGatewayV2.action("CreateIntegration"),
@@ -131,7 +132,8 @@ fn find_route(calls: &mut Calls<'_>, route: &Value) -> OrStop<Option<Value>> {
     Ok(routes.into_iter().find(|live_route| live_route["RouteKey"] == route["RouteKey"]))
 }
 
-/// Whether a route in AWS has the target and the access control of the template.
+/// Whether a route in AWS has the target, the authorization type and the authorizer of the template, so that an earlier
+/// try of this create can have made it.
 fn matches_template(live: &Value, route: &Value) -> bool {
     let authorization = route["AuthorizationType"].as_str().unwrap_or("NONE");
     live["AuthorizationType"] == authorization

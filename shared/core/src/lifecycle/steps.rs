@@ -47,6 +47,8 @@ impl StepEnd {
     }
 }
 
+/// Converts the end of a step that has no work to report, so `End::Done` becomes `Unchanged`. A step that has work to
+/// report uses `End::did` instead.
 impl From<End> for StepEnd {
     fn from(end: End) -> Self {
         if end == End::Unfinished { Self::Unfinished } else { Self::Unchanged }
@@ -125,6 +127,8 @@ impl Engine<'_> {
 
         // The steps were interrupted if one is unfinished, or if one was ready but has not been started.
         let is_interrupted = results.has_unfinished || schedule.borrow().has_ready();
+        // This returns `Ok` despite failures if the other steps go on and were interrupted, unless an error ends the
+        // whole invocation.
         error_of_steps(results.errors, after_failure, is_interrupted)?;
         if is_interrupted {
             // The next invocation tries the failed steps again, so the log does not report them as failed yet.
@@ -155,6 +159,7 @@ impl Engine<'_> {
 
         let may_dependents_start = match end {
             Ok(StepEnd::TooEarly) => {
+                // The step goes back into the schedule, so it must not be marked as finished below.
                 self.log.put_back(address);
                 return;
             }

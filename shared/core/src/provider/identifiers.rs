@@ -56,6 +56,7 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
         let parts = parts.into_iter();
         return parts.filter_map(|part| Some((part.type_name.into(), part.identifier?.into()))).collect();
     }
+    // If cdkd has created it, the record lists its parts.
     if schema::is_expanded(type_name) {
         return state.cloud_control_parts();
     }
@@ -103,6 +104,7 @@ fn derived_identifier(state: &ResourceState) -> Option<PhysicalId> {
         return Some(arn.into());
     }
 
+    // In these cases, the physical id is the identifier already.
     if state.is_by_cloud_control() || facts(type_name).migration.physical_id_is_identifier {
         return None;
     }
@@ -146,7 +148,8 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
     }
 }
 
-/// Returns the ARN that Cloud Control wants, if the command line tool has not recorded it.
+/// Returns the ARN that Cloud Control wants, if the command line tool has not recorded it, neither as an attribute nor
+/// as the physical id. The ARN is built from the parts of the physical id.
 fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
     let id = state.id();
     let arn_from_id_parts = facts(state.type_name()).migration.unrecorded_arn?;

@@ -107,7 +107,8 @@ pub fn without_state_bucket() -> String {
     )
 }
 
-/// Returns what to do about a bucket that does not exist. The state bucket may have any name.
+/// Returns what to do about a bucket that does not exist. The state bucket may have any name, so a bucket counts as the
+/// state bucket unless it has the name of one of cdkd's other buckets.
 pub fn missing_bucket_hint(bucket: &str) -> String {
     let purposes = ["runs", "uploads", "responses", "assets"];
     if purposes.iter().any(|purpose| bucket.starts_with(&format!("cdkd-{purpose}-"))) {
@@ -210,6 +211,12 @@ pub const LOG_OF_TOOL: &str = "deployments/index.json";
 
 /// Returns when the tool destroyed the stack, if that is the last run in its [log](LOG_OF_TOOL). Newer versions of
 /// the tool purge their locks (go-to-k/cdkd pull request 2450), so the log is the only evidence of a destroy.
+///
+/// The log begins with the last run:
+///
+/// ```text
+/// {"runs": [{"command": "destroy", "result": "SUCCEEDED", "finishedAt": "2025-01-01T02:00:00.000Z"}, …]}
+/// ```
 pub fn destroyed_at(log: &[u8]) -> Option<Timestamp> {
     let log: serde_json::Value = serde_json::from_slice(log).ok()?;
     let last_run = &log["runs"][0];
@@ -248,6 +255,7 @@ impl Versions {
     /// Returns the noncurrent version of this stack's record that has the latest timestamp in it. The order of S3 does
     /// not decide, because an old version that somebody has put back is new to S3, but keeps its timestamp.
     fn latest_noncurrent(&self, key: &RecordKey) -> Option<&Record> {
+        // Of equal timestamps, `max_by_key` takes the last. With the oldest version first, that is the newest in S3.
         let records = self.earlier.iter().rev().filter_map(StoredVersion::record);
         records.filter(|record| record.belongs_to(key)).max_by_key(|record| record.written_at())
     }
@@ -322,6 +330,7 @@ impl Traces {
         for (object_key, stored_at) in &self.objects {
             let is_unknown_revision =
                 object_key.starts_with(&revisions_folder) && !known_revisions.contains(object_key);
+            // S3 reports its times in whole seconds.
             let is_saved_since_last_run_began = stored_at.as_secs() >= last_entry.time().as_secs();
             if is_unknown_revision && is_saved_since_last_run_began {
                 return Some(last_entry);
@@ -350,6 +359,7 @@ impl Traces {
         // but the current record is older than the run and names revision A. So the record that named B is lost.
         match &entry.before {
             Before::Revision(revision) => recorded_revision(record).as_ref() != Some(revision),
+            // The entry names no revision with which the record could be compared.
             Before::New | Before::Other => false,
         }
     }
@@ -395,15 +405,15 @@ pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> O
     let latest_noncurrent = versions.latest_noncurrent(key);
     let loss = find_loss(key, &versions, latest_noncurrent, evidence)?;
 
-    let version_to_restore = match versions.current_record() {
+    let restorable = match versions.current_record() {
         // An outdated record is only worth replacing with a version that is newer.
         Some(current) if loss == Loss::Older => {
             latest_noncurrent.filter(|last| last.written_at() > current.written_at())
         }
         _ => latest_noncurrent,
     };
-    let last_written = version_to_restore.cloned();
-    Some(LostRecord { key: key.clone(), loss, current: versions.current, restorable_version: last_written })
+    let restorable_version = restorable.cloned();
+    Some(LostRecord { key: key.clone(), loss, current: versions.current, restorable_version })
 }
 
 /// Returns what is wrong with the current version, if anything. `latest_noncurrent` is the noncurrent version with the
@@ -420,6 +430,7 @@ fn find_loss(
     let record = match &current.content {
         Content::Record(record) => record,
         Content::Damaged => return Some(Loss::Damaged),
+        // cdkd cannot judge such a record, and never overwrites a format that it does not know.
         Content::OfNewerTool => return None,
     };
 

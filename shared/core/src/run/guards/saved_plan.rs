@@ -27,10 +27,12 @@ use crate::state::Record;
 
 const RECORD_HAS_CHANGED: &str = "the state of the stack has changed since the plan was made";
 
+/// The document that a dry run stores in the runs bucket, and that a deploy with `planId` reads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedPlan {
     /// The fields of the input that decide what changes.
     input: Value,
+    /// The version of the uploaded assembly that the dry run has read. The deploy must find the same one.
     upload: UploadVersion,
     /// What the plan of each stack was made from, by the id of the stack.
     pub stacks: BTreeMap<String, Basis>,
@@ -191,6 +193,7 @@ impl SavedPlan {
         input["options"]["requireApproval"] = json!(Approval::Never);
 
         // Saved objects and lists are merged into the given ones. Any other saved value replaces the given one.
+        // For example, the given `options` say how to carry out the plan, and the saved ones decide what it changes.
         for (field, saved) in self.input.as_object().into_iter().flatten() {
             match (&mut input[field], saved) {
                 (Value::Object(given_fields), Value::Object(saved_fields)) => {
@@ -231,7 +234,7 @@ pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {
 }
 
 /// Returns the stack that `with_changed_stack` has added to an error. If the error combines several errors, it returns
-/// the first stack that any of them has.
+/// the first stack that any of them has. `resolve` then tells the user which run has changed that stack.
 pub fn changed_stack(error: &Error) -> Option<RecordKey> {
     let details = error.details();
     if let Some(stack) = details.get("changedStack") {
@@ -377,6 +380,7 @@ fn digest_of_imports(imported: &Imported, stacks_of_run: &[RecordKey]) -> Digest
 
 /// Refuses a deploy whose stacks are not as they were when the plan was approved.
 pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, current: &[(RecordKey, Basis)]) -> Result<()> {
+    // If the numbers are equal but the stacks are not, the loop below finds a stack that was not planned.
     if approved.len() != current.len() {
         return Err(outdated("the deploy would now include different stacks"));
     }

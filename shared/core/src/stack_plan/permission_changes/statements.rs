@@ -83,7 +83,8 @@ pub struct StatementChange {
     pub after: Option<Value>,
 }
 
-/// Returns the statements that an update removes, and those that it adds.
+/// Returns the statements that an update removes, and those that it adds. Unlike `uncovered_part`, this compares whole
+/// statements, so an edited statement is both removed and added.
 pub(crate) fn changed_statements(before: &Value, after: &Value) -> Vec<StatementChange> {
     let mut changes = Vec::new();
     for property in property_names_of_either(before, after) {
@@ -107,6 +108,10 @@ fn contains_statement(statements: &[Value], statement: &Value) -> bool {
 }
 
 /// Reduces a statement to the actions and resources that the `others` do not cover. Returns `None` if they cover all of it.
+///
+/// For example, a statement allows `s3:GetObject` and `s3:PutObject` on a bucket, and another allows `s3:GetObject` on
+/// it. The result has only `s3:PutObject`. An action or a resource stays if any of its combinations is not covered, so
+/// the result may still include combinations that are. The principals are never reduced.
 pub(super) fn uncovered_part(statement: &Value, others: &[Value]) -> Option<Value> {
     if contains_statement(others, statement) {
         return None;
@@ -184,7 +189,8 @@ fn covers(statement: &Value, field: &str, wanted: &Value) -> bool {
 }
 
 /// Returns the items of a field of a statement, or a single null if the field is missing. A principal is returned as a pair, such
-/// as `["Service", "lambda.amazonaws.com"]`.
+/// as `["Service", "lambda.amazonaws.com"]`. The null lets `uncovered_items` compare statements that have no
+/// `Principal` or no `Resource`.
 fn items(statement: &Value, field: &str) -> Vec<Value> {
     match &statement[field] {
         Value::Object(kinds) => {
@@ -199,7 +205,8 @@ fn items(statement: &Value, field: &str) -> Vec<Value> {
     }
 }
 
-/// Returns the items of a list. Policies may have a single item in place of a list.
+/// Returns the items of a list. Policies may have a single item in place of a list. Unlike `items`, this returns
+/// nothing for a missing value.
 pub(super) fn list_items(value: &Value) -> Vec<&Value> {
     match value {
         Value::Null => Vec::new(),

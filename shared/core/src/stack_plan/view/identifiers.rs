@@ -55,7 +55,7 @@ pub(crate) struct Identifiers {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Braces {
     Always,
-    /// Everywhere except at the start of a text.
+    /// Everywhere except at the start of a text: `Data/Files.Arn/*`, but `s3://${Data/Files}`.
     NotAtStart,
 }
 
@@ -86,6 +86,9 @@ impl Identifiers {
 
     /// Adds the values that custom resources have returned. Call it after adding all resources, so that an id which a handler has
     /// only looked up keeps the name of its own resource.
+    ///
+    /// The filter resembles `is_worth_replacing`. But it has no resource whose properties and region it could compare,
+    /// so it goes by the look of a value alone.
     pub fn add_values(&mut self, values: &HandlerValues) {
         for (value, reference) in &values.references {
             let is_account_or_region = value.parse::<Account>().is_ok() || value.parse::<Region>().is_ok();
@@ -260,7 +263,8 @@ fn identifiers_of(state: &ResourceState) -> BTreeMap<String, String> {
         }
     }
 
-    // If two texts are equal, the later suffix wins.
+    // One text may be an attribute, the value of `Ref` and the ARN. `.Arn` then wins over `Ref`, which has no suffix,
+    // and `Ref` wins over the attribute.
     let ref_value = reference(state);
     if let Some(id) = ref_value.as_plain() {
         identifiers.insert(id.to_owned(), String::new());

@@ -16,6 +16,7 @@ pub struct Resolved {
     /// The number of steps before outputs and exports are published. It is at least 1 if `provision` has to run for
     /// another reason.
     pub applies: usize,
+    /// The number of steps in the clean-up.
     pub deletes: usize,
     /// Whether the clean-up has to wait until the other stacks of the run are deployed. They may still use what this
     /// stack removes, have export names that its proxy stack takes over, or be part of a move with it.
@@ -35,6 +36,7 @@ pub struct Resolved {
     pub stack: StackRef,
 }
 
+/// Whether the plan of a stack has steps, or outputs or exports to publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Changes {
@@ -59,6 +61,7 @@ impl Resolved {
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
             watched: false,
+            // The digest of the deployed revision was a hint for the reads of this step. Later steps do not get it.
             stack: StackRef { revision: None, ..stack },
         }
     }

@@ -56,6 +56,7 @@ impl StoredStack {
         check_expected_revision(&inputs.key, &inputs.config, self.records.root.as_ref())
     }
 
+    /// Returns the records and the templates with which the plan compares, and chooses the id of the stack.
     pub fn into_baseline(self, inputs: &StackInputs, account: &Account) -> Baseline {
         let Self { mut records, has_stored_root, revision, has_stored_revision, begun, open_calls } = self;
         let templates = match revision {
@@ -103,6 +104,7 @@ impl Baseline {
         let mut stack =
             UnplannedStack::new(bound, self.records, self.templates, &routing.account, &run.execution);
 
+        // A dry run has no `begun`, and gets the defaults.
         let begun = self.begun.as_ref();
         stack.begun_at = begun.map_or(Timestamp::EPOCH, |begun| begun.at);
         stack.has_failed_deploy = begun.is_some_and(|begun| begun.has_failed_deploy);
@@ -134,7 +136,8 @@ pub fn follow_prepared(stack: &mut UnplannedStack, prepared: &PreparedStack) {
     }
 }
 
-/// Refuses a new nested stack if one of the same name is still on record. Earlier versions of cdkd leave the record of a retained one.
+/// Refuses a new nested stack if one of the same name is still on record. Earlier versions of cdkd leave the record of
+/// a retained one. Of the `keys_on_record`, only those of nested stacks below this stack matter.
 pub fn check_nested_names_are_free(
     stack: &UnplannedStack,
     keys_on_record: Vec<RecordKey>,
