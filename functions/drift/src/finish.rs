@@ -49,6 +49,7 @@ async fn results_of_batch(invocation: &Invocation, run: &Run, batch: usize) -> R
     let mut checked =
         documents.read_own_part::<BatchResult>(&part).await?.map(|result| result.checked).unwrap_or_default();
     let stacks = documents.read_own_part::<Batch>(&part).await?.map(|batch| batch.stacks).unwrap_or_default();
+    // The results are in the order of the batch and have no gaps, so the stacks after them are the unchecked ones.
     let unchecked = stacks.into_iter().skip(checked.len()).map(|key| {
         let error = Error::new(Code::InternalError, "the Lambda function that checked this stack failed")
             .hint("check the drift again; if that fails too, see the CloudWatch logs of the function `cdkd-drift`");
@@ -67,10 +68,11 @@ async fn find_consumers(invocation: &Invocation, stacks: &mut [CheckedStack]) ->
     let regions = View::new(invocation).all_extracts().await?;
     for stack in changed {
         let records = regions.iter().flat_map(|region| region.iter());
-        // `None` asks for the importers of any export of the stack.
-        let found = scan::consumers(&stack.key, None, records)?;
+        let all_exports = None;
+        let found = scan::consumers(&stack.key, all_exports, records)?;
         let mut consumers: Vec<RecordKey> =
             found.consumers.into_iter().map(|consumer| consumer.key).collect();
+        // The scan has one entry for each stack and export, sorted by stack, so equal keys are adjacent.
         consumers.dedup();
         stack.consumers = consumers;
     }

@@ -19,6 +19,7 @@ use crate::context::{Context, limiter_for_changes, schedule};
 pub(crate) struct ServiceProvider<'s>(pub &'s Context<'s>);
 
 impl Provider for ServiceProvider<'_> {
+    /// Begins a delete with options, an update or delete of a schedule in a group, or else an ordinary direct call.
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Context { services, cloud, secrets, .. } = self.0;
@@ -38,6 +39,7 @@ impl Provider for ServiceProvider<'_> {
             // This is `Some` only for an EventBridge Scheduler schedule in a group, which Cloud Control does not find.
             let grouped_schedule = schedule(Address::from_call(call, Some(identifier)));
             let is_update_of_schedule = grouped_schedule.is_some() && task.operation == Operation::Update;
+            // The patch is built outside of `request`, because a failure here is an error of cdkd, and not a refusal.
             let schedule_patch =
                 if is_update_of_schedule { Some(secrets.body_with_plaintexts(call.intent)?) } else { None };
 
@@ -108,6 +110,7 @@ impl Provider for ServiceProvider<'_> {
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;
+            // A delete that ends with its response cannot still be running.
             if !deletes::takes_time(address.type_name) {
                 return Ok(None);
             }
@@ -135,7 +138,7 @@ impl Provider for ServiceProvider<'_> {
                 Err(failure) if failure.throttled() || failure.unknown() => {
                     Err(failure.into_error(&format!("call `{}`", request.action)))
                 }
-                // After any other failure, the result is `Null`.
+                // A permanent refusal gives `Null`, because the next call will report the problem.
                 response => Ok(response.unwrap_or_default()),
             }
         })

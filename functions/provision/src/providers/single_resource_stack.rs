@@ -10,9 +10,12 @@
 //! The engine calls `send`, and then `follow` until the operation ends. An `Intent` describes the create, update or
 //! delete, and a *model* is a resource's properties as AWS returns them.
 //!
-//! `state.stack()` says in which CloudFormation stack a resource lives. An `unadopted::Address` is the original stack
-//! and the logical id of an unadopted resource. `unadopted::Address::parse` returns `Some` only for the identifier of
-//! an unadopted resource, and `Call::parse` only for the request token of a call for such a resource.
+//! `state.stack()` says in which CloudFormation stack a resource lives. An update uses that value as its identifier,
+//! instead of the physical id. For an unadopted resource, the value is an `unadopted::Address`: the original stack and
+//! the logical id there.
+//!
+//! So the methods tell the two kinds of resources apart by parsing. `unadopted::Address::parse` returns `Some` only for
+//! the identifier of an unadopted resource, and `Call::parse` only for the request token of a call for one.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -306,6 +309,7 @@ impl<'s> StackProvider<'s> {
     async fn prepare_update(&self, intent: &mut Intent, desired: &Value) -> Result<ProviderResult<()>> {
         let Context { record, session, .. } = self.context;
         let recorded_state = record.borrow().resource(&intent.address);
+        // Without a recorded resource, there is nothing to import or to compare with.
         let Some(mut state) = recorded_state else { return Ok(Ok(())) };
 
         // The import is skipped if the resource has a stack already, for example from an earlier try.
@@ -371,7 +375,8 @@ impl<'s> StackProvider<'s> {
         };
         let schema = schema::lookup(type_name).unwrap_or_default();
 
-        // Patch the resource back, or create it again if somebody has deleted it.
+        // The body is a JSON patch that sets the resource back. If somebody has deleted the resource, the body has the
+        // properties with which it is created again.
         let body = if let Some(live) = &live_model {
             single_resource_stack::drift_revert_patch(&intent.body, live)
         } else {
@@ -469,7 +474,7 @@ impl<'s> StackProvider<'s> {
         if progress.status != Status::Success {
             return Ok(progress);
         }
-        // The third field of the request token is the resource type.
+        // The request token is `stack|{operation}|{type}|{ARN or name of the stack}`.
         let type_name = &ResourceType::from(progress.request_token.split('|').nth(2).unwrap_or_default());
         let Some(schema) = self.schema(type_name).await? else { return Ok(progress) };
         if !schema.provisionable() {
@@ -489,7 +494,7 @@ impl<'s> StackProvider<'s> {
     }
 
     /// Reads the attributes of a resource through Cloud Control, and masks their secrets. It fails only if a retry may
-    /// help.
+    /// help. After any other failure, the caller keeps just the attributes that CloudFormation has reported.
     async fn read_attributes(
         &self,
         call: Sent<'_>,

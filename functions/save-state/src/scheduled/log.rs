@@ -25,7 +25,8 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let bucket = &invocation.settings.state_bucket;
     let prefix = &invocation.settings.prefix;
 
-    // List the object versions, because with their ids one request deletes a thousand summaries.
+    // One folder has the summaries and all histories. Its object versions are listed, because with their ids one
+    // request deletes a thousand summaries.
     let mut versions = Vec::new();
     let add_version = |object: StoredObject| {
         versions.push(ObjectVersion { key: object.key, id: object.version, is_current: object.current });
@@ -37,9 +38,9 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     // The stacks are listed second. A stack that is created between the two listings has no history in the first one,
     // so none is deleted.
     let catalog = invocation.catalog.list().await?;
-    let deployed: BTreeSet<&RecordKey> =
+    let recorded_or_locked: BTreeSet<&RecordKey> =
         catalog.records.iter().chain(&catalog.locks).map(|(key, _)| key).collect();
-    let obsolete = log.obsolete(|key| deployed.contains(key), settings::now());
+    let obsolete = log.obsolete(|key| recorded_or_locked.contains(key), settings::now());
     all_of(each(&obsolete.histories, |key| delete_history(invocation, key)).await)?;
 
     let summaries: BTreeSet<&str> = obsolete.log_object_keys.into_iter().collect();

@@ -1,7 +1,8 @@
 //! Checks that an existing resource belongs to no other stack, before a run imports it or reuses it after it was
 //! retained. Otherwise two stacks would manage the same resource, and one could delete it under the other.
 //!
-//! The check asks CloudFormation, and then reads cdkd's state records in the resource's region.
+//! `check_unowned` asks CloudFormation, and then reads all of cdkd's state records in the resource's region. For
+//! retained resources, `resolve` also calls the first half alone, `check_not_in_cloudformation`.
 
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
@@ -113,6 +114,8 @@ fn check_pending_deletes(key: &RecordKey, record: &Record, wanted: &[Wanted]) ->
 
         for wanted_resource in wanted {
             let is_other_stack = key.stack.root() != wanted_resource.key.stack.root();
+            // Unlike in `check_current_resources`, the recorded id is compared. A `Ref` to `logical_id` would give the
+            // current resource at that address, and not this old one.
             let is_same_resource =
                 wanted_resource.is_comparable_to(key, state) && *state.id() == wanted_resource.physical_id;
             if is_other_stack && is_same_resource {

@@ -43,6 +43,9 @@ impl<'a> Address<'a> {
 }
 
 /// One way to change resources. Secrets are masked in all of its responses.
+///
+/// Every provider has `send`, `poll` and `read`. The other methods matter only to some providers. By default they do
+/// or find nothing, except that `follow` calls `poll`.
 pub trait Provider {
     /// Begins a create, an update or a delete. Under the same client token it takes effect only once.
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>>;
@@ -115,6 +118,7 @@ pub trait Provider {
     }
 
     /// Stops managing a resource that stays in AWS. Returns `false` if the next invocation has to finish that.
+    /// `true` means only that no work is left, and is also the result after a permanent refusal.
     fn retain<'a>(&'a self, _state: &'a ResourceState) -> Pending<'a, bool> {
         Box::pin(ready(true))
     }

@@ -88,7 +88,8 @@ fn possible_delimiters(credential: &str, dependent_values: &Value) -> BTreeSet<S
 
 /// Whether a piece of a credential appears in a text without the rest. A short piece does not count, because it may match by chance.
 fn appears_alone(piece: &str, credential: &str, dependent_values: &Value) -> bool {
-    if piece.len() <= 3 {
+    const MAX_LENGTH_OF_SHORT_PIECE: usize = 3;
+    if piece.len() <= MAX_LENGTH_OF_SHORT_PIECE {
         return false;
     }
     strings(dependent_values).any(|text| text.contains(piece) && !text.contains(credential))
@@ -101,8 +102,8 @@ fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
 /// Returns the changes that record the repaired attributes of the custom resource at `address`. `concealed` has these
 /// attributes, with a reference in place of each credential.
 ///
-/// The changes also put the references into the dependents. For example, a function has the credential in an
-/// environment variable, and its recorded properties get the reference.
+/// The changes also put the references into the properties and attributes of the dependents. For example, a function
+/// has the credential in an environment variable, and its recorded properties get the reference.
 pub fn with_concealed_attributes(
     before: &Record,
     address: &ResourceAddress,

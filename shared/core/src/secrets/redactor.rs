@@ -58,6 +58,12 @@ pub struct KnownSecret<'a> {
 /// Knows the plaintexts of an invocation and removes them. It cannot be printed or copied.
 ///
 /// One secret may have several plaintexts, if old values of it are known.
+///
+/// | constructor | searches | looks for | skips harmless matches |
+/// |---|---|---|---|
+/// | `new` | messages | all known secrets | no |
+/// | `for_resource` | what AWS returns for a resource | the secrets that can have reached it | yes |
+/// | `for_scrub` | stored documents | all known secrets, and fields that the app does not use | no |
 #[derive(Default)]
 pub struct Redactor {
     searched_values: Vec<SearchedValue>,
@@ -97,6 +103,9 @@ struct SearchedValue {
 }
 
 /// How serious it is if a value occurs somewhere in plain text, from least to most.
+///
+/// `Redactor::text` and `Redactor::value` replace a match whatever its sensitivity is. A scrub judges its findings by
+/// it, and `for_resource` uses it to choose among the secrets that were never sent to a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sensitivity {
     /// A setting in a field that the app does not refer to, such as `region` if the app uses only `password`. Only a
@@ -148,7 +157,7 @@ impl SearchedValue {
     }
 
     /// Whether the value is so clearly a credential that it is masked even in a resource to which it was never sent.
-    /// These values are not, even if their sensitivity is `Credential`:
+    /// That requires the sensitivity `Credential`, and none of these exceptions:
     ///
     /// - A plain word or number, such as `postgres`.
     /// - A field that the app shows in its outputs, unless its key names a credential.
@@ -377,6 +386,7 @@ impl Redactor {
                 Value::String(self.stored_form(text, desired).unwrap_or_else(|| self.mask_plaintexts(text)))
             }
             Value::Number(number) => {
+                // Unlike a string, a number is masked only if it is a plaintext as a whole.
                 let text = number.to_string();
                 match self.stored_form(&text, desired) {
                     Some(stored) => Value::String(stored),
@@ -535,7 +545,8 @@ pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
 }
 
 /// Whether a field may be a setting or a public id, judged by both its key and its value. For example, the field `url`
-/// may be public, unless its value is `postgres://app:x7Kq2m@db`.
+/// may be public, unless its value is `postgres://app:x7Kq2m@db`. This is false for a whole secret, an SSM parameter
+/// and a kept secret, which have no key of the user to judge by.
 pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
     !is_in_attribute_store(secret)
         && json_key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
@@ -580,6 +591,7 @@ fn split_into_fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<Str
             continue;
         }
 
+        // An example is `{{resolve:secretsmanager:db:SecretString:password::}}`, without a stage or a version.
         let token = format!("{{{{resolve:secretsmanager:{id}:SecretString:{key}:{stage}:{version}{TAIL}");
         found.push((Secret { token, ..secret.clone() }, text));
     }
@@ -590,6 +602,7 @@ fn split_into_fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<Str
 /// and the connection fields of a database. The given field may be among them. `whole_plaintext` is the text of the
 /// whole secret.
 pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zeroizing<String>)> {
+    // The other fields of a kept secret are attributes that cdkd has stored, and not fields of the user's secret.
     if is_in_attribute_store(field) {
         return Vec::new();
     }

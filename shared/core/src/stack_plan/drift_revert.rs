@@ -22,6 +22,7 @@ use crate::schema;
 /// Returns the properties that a step would change for another reason than drift, as a text for an error message.
 /// `None` means that the step is allowed in a revert.
 pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
+    // A step without a recorded resource has no deployed properties to compare.
     let state = step.before.as_ref()?;
     // Only updates and replacements are checked. A resource in a CloudFormation stack of its own is exempt too: its
     // record is altered on purpose, so that CloudFormation recreates it if it was deleted.
@@ -68,7 +69,8 @@ fn without_apparent_differences(recorded: &Value, step: &Step) -> Value {
 fn assume_unknowns(deployed: &mut Value, desired: &Value) {
     match (deployed, desired) {
         (deployed, Value::String(text)) => {
-            // An unknown value may also be a list or a number.
+            // `desired` shows an unknown value as a string, even if it will be a list or a number. So any deployed
+            // value is compared as text.
             let earlier = deployed.as_str().map_or_else(|| deployed.to_string(), str::to_owned);
             if Preview::parse(text).may_become(&earlier) {
                 deployed.clone_from(desired);

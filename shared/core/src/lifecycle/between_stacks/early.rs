@@ -2,7 +2,8 @@
 //! that it depends on (its *producers*) are deployed. A resource that needs nothing more from them, such as a queue,
 //! can be created before that.
 //!
-//! If an early create fails, the stack tries it again in its turn.
+//! If an early create fails, the stack tries it again in its turn. A create may also still be running when the turn
+//! begins, and fail only then. `Deploy::apply` recognizes that case with `has_early_call` and `can_try_again`.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -24,7 +25,8 @@ use crate::run::steps::apply::{OtherSteps, ends_invocation};
 use crate::stack_plan::{Plan, Step};
 use crate::template::StackTree;
 
-/// A signal that ends the work of an invocation before its time limit.
+/// A signal that ends the work of an invocation before its time limit. It is given when a round of early creates is
+/// over, but also elsewhere: after a cancellation, or if only slow creates still run after a failure.
 pub(crate) struct Interrupt {
     /// Dropping the sender gives the signal, and wakes all waiting steps.
     sender: RefCell<Option<oneshot::Sender<()>>>,
@@ -73,7 +75,8 @@ impl Engine<'_> {
         let create =
             async |address: &ResourceAddress| deploy.create_or_postpone(plan.step(address)?, &offers).await;
 
-        // Nothing builds on an unfinished resource here, because its create may fail and be repeated.
+        // Each step waits until all of its `needs` have ended. Nothing may use a resource that is still being created,
+        // because its create may fail and be repeated.
         let schedule = ready_steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
         let end = self.run_steps(OtherSteps::GoOn, schedule, create).await?;
         // Unless the time is up, the early phase is over, and the stack's turn does whatever is left.
@@ -128,6 +131,7 @@ impl Deploy<'_> {
                 && dependencies.iter().any(|state| secret_id.starts_with(state.id().as_str()))
         };
 
+        // The test for SSM parameters covers all lookups of the stack so far, and not only those of this resource.
         properties.unknown().is_none()
             && properties.secrets().iter().all(|secret| is_secret_of_this_stack(&secret.token))
             && !self.tree.lookups().reads_writable_parameters()

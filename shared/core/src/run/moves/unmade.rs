@@ -4,6 +4,10 @@
 //! meant to move. A harmless entry, such as a move that is already done, is skipped, with a note only if that may
 //! matter. So a file can stay in a pipeline without causing a warning in every run.
 //!
+//! An entry such as `"Old.Table": "New.Orders"` has a *source* (`from`) and a *destination* (`to`). A location without
+//! a logical id, whose address is empty, means a whole stack. An entry is *foreign* if the file lists it for another
+//! account or region. `reason_to_skip` judges each of the others, by whether its two ends are deployed and in the app.
+//!
 //! A *snapshot* is a resource that captures other resources, as a Lambda version does.
 
 use std::collections::BTreeMap;
@@ -132,6 +136,7 @@ impl Mover {
         let ClassifiedEntries { for_run, mut skipped, deployed_at_both_ends, errors } = classified;
         Error::all(errors)?;
 
+        // These entries belong to no stack of the run, so their note is shown with the first stack.
         for entry in self.entries_for_other_stacks(&for_run) {
             skipped.entry((&first_stack.key, SkipReason::OtherStacks)).or_default().push(entry);
         }
@@ -164,6 +169,7 @@ impl Mover {
             Entry { from: listed_entry.from.clone(), to: self.destination(mapping, region, listed_entry) };
         let Some(stack) = self.stack_in_run(region, &entry.to).or(self.stack_in_run(region, &entry.from))
         else {
+            // The entry names no stack of the run. Unless it is malformed, `entries_for_other_stacks` picks it up.
             if self.lacks_stack_name(&entry) {
                 classified.errors.push(malformed(entry.from.stack.as_str()));
             }
@@ -180,6 +186,7 @@ impl Mover {
                     classified.deployed_at_both_ends.push((region.clone(), entry));
                 }
             }
+            // The run makes the move, or moves the resources of a nested stack one by one.
             Ok(None) => {}
             Err(error) => classified.errors.push(error),
         }
@@ -221,6 +228,7 @@ impl Mover {
     /// Whether the entries that are skipped for a reason may explain something in this deploy.
     fn is_worth_a_note(&self, reason: SkipReason, unmade: &UnmadeEntries) -> bool {
         match reason {
+            // A move that is done matters only if it may just look done, because both of its ends are deployed.
             SkipReason::Done => !unmade.deployed_at_both_ends.is_empty(),
             SkipReason::NotDeployed => self.removes_unmoved_resources() || !self.moves.is_empty(),
             SkipReason::OutdatedSnapshot => true,

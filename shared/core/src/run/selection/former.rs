@@ -35,6 +35,7 @@ impl RunStacks {
             let moves = MovesOfRegion::new(region, &self.records, input, account)?;
 
             for (key, targets) in moves.sources(&self.selection) {
+                // A source without a record has no resources to move.
                 let Some(record) = deployed.records.get(&key) else { continue };
                 if !moves.needs_stack(&key.stack, record, &self.selection) {
                     continue;
@@ -110,7 +111,7 @@ impl<'m> MovesOfRegion<'m> {
         let mut sources: BTreeMap<RecordKey, BTreeSet<RecordKey>> = BTreeMap::new();
         for (from, to) in source_target_pairs {
             let source = RecordKey::new(from, self.region.clone());
-            // `selection.app` has all stacks of the app, also those that are not selected.
+            // A source that the app still has is no former stack, even if it is not selected.
             if !selection.stacks_of_app.contains(&source) {
                 sources.entry(source).or_default().insert(RecordKey::new(to, self.region.clone()));
             }

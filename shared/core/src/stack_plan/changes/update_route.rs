@@ -6,7 +6,7 @@
 //! that stack.
 //!
 //! `lifecycle/temporary_stack.rs` makes the update. It asks [`Route::choose`] first. If Cloud Control then refuses a
-//! patch, `falls_back` decides on a second try.
+//! patch, `falls_back` decides on a second try. The planner uses the same choice in `warnings`.
 
 use serde_json::Value;
 
@@ -122,7 +122,7 @@ const CAUSES_OUTSIDE_OF_MODEL: &[&str] = &[
 /// describes the refused call, and its body is the patch. Its `has_fallback` is set only if the route began with the
 /// patch, and the type may be imported.
 pub(crate) fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
-    if !intent.has_fallback || !is_refusal_of_model(code, message) {
+    if !intent.has_fallback || !may_be_caused_by_model(code, message) {
         return false;
     }
 
@@ -140,7 +140,8 @@ pub fn blames_model(message: &str, patch: &[Value]) -> bool {
     refused_properties(message).iter().any(|name| !patched_properties.contains(name))
 }
 
-/// Returns the properties that a validation error of Cloud Control names, as in `#/Name/0: …` or `#: extraneous key [Name]`.
+/// Returns the top-level properties that a validation error of Cloud Control names. For example, both `#/Name/0: …` and
+/// `#: extraneous key [Name]` give `Name`.
 fn refused_properties(message: &str) -> Vec<String> {
     let mut names = Vec::new();
     for prefix in ["#/", "#: extraneous key ["] {
@@ -152,8 +153,9 @@ fn refused_properties(message: &str) -> Vec<String> {
     names
 }
 
-/// Whether the reason for a failed patch may be the model to which Cloud Control has applied it.
-fn is_refusal_of_model(code: &str, message: &str) -> bool {
+/// Whether the reason for a failed patch may be the model to which Cloud Control has applied it. This only rules out
+/// other kinds of errors. `blames_model` is stricter, and asks for a refused property that the patch does not touch.
+fn may_be_caused_by_model(code: &str, message: &str) -> bool {
     let message = message.to_lowercase();
     let is_refusal = match Fault::from_code(code) {
         Fault::Invalid => true,
@@ -257,7 +259,7 @@ mod tests {
             ("ServiceTimeout", "", false),
             ("AccessDenied", "", false),
         ] {
-            assert_eq!(is_refusal_of_model(code, message), expected, "{code}: {message}");
+            assert_eq!(may_be_caused_by_model(code, message), expected, "{code}: {message}");
         }
     }
 

@@ -1,7 +1,7 @@
 //! Refuses resources that cdkd could not create or change, while the plan is made and before anything is touched.
 //!
 //! Examples are an unknown type, properties that are too long for Cloud Control, and a secret in the name of a resource. The
-//! planner calls these checks for each resource.
+//! planner calls these checks for each resource. Only `check_types` runs earlier, in `read-assembly`.
 
 use std::collections::BTreeMap;
 
@@ -42,6 +42,7 @@ pub fn check_types(
     let mut first_use_by_type = BTreeMap::new();
     let mut errors = Vec::new();
     for (logical_id, resource) in enabled_resources {
+        // Only supported types enter the map, so each resource of an unsupported type gets its own error.
         if first_use_by_type.contains_key(&resource.type_name) {
             continue;
         }
@@ -205,8 +206,8 @@ fn refuse_secret_in_template(
     let is_never_resolved = has_attributes && ["Metadata", "UserData"].contains(&property);
 
     for secret in value.secrets() {
-        // `Secret::own` is a plain reference to a secret in the stack's own account and region.
-        if is_never_resolved || *secret != Secret::own(&secret.token) {
+        let is_in_own_account_and_region = *secret == Secret::own(&secret.token);
+        if is_never_resolved || !is_in_own_account_and_region {
             let why = "this resource is deployed through CloudFormation, which would store the \
              property's secret in plain text";
             let hint = if is_never_resolved {
@@ -256,8 +257,8 @@ pub(crate) fn check_single_resource_stack(
         fixed_stack_name(type_name, desired).is_none_or(|expected| single_resource_stack == Some(expected));
     let has_suitable_stack = single_resource_stack.is_some() && has_expected_name;
 
-    // `is_needed` says whether the type or the attributes call for a single-resource stack.
-    if has_suitable_stack || !is_needed(type_name, desired) {
+    let needs_single_resource_stack = is_needed(type_name, desired);
+    if has_suitable_stack || !needs_single_resource_stack {
         return Ok(());
     }
 
@@ -278,6 +279,7 @@ pub(crate) fn check_single_resource_stack(
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
     }
 
+    // Only CloudFormation can provision the type, and the resource has no suitable stack.
     check_resource_of_other_tool(key, address, state, operation)
 }
 

@@ -24,7 +24,9 @@ const MAX_SAMPLED_RESOURCES: usize = 10;
 pub struct DoomedResource {
     pub type_name: ResourceType,
     pub physical_id: PhysicalId,
-    /// Whether the app keeps data in the resource. Any CloudFormation stack may have imported such a resource.
+    /// Whether the app keeps data in the resource. Any CloudFormation stack may have imported such a resource, so
+    /// `resolve` always asks for its owner. It asks about other resources only if CloudFormation has a stack of the
+    /// same name.
     pub is_store: bool,
 }
 
@@ -37,9 +39,7 @@ pub struct SharedWithCloudFormation {
 
 impl StackPlan {
     /// Returns a sample of the resources that the plan deletes, about which `resolve` asks CloudFormation whether it
-    /// manages them too. The sample is empty unless the plan removes the stack or destroys data. The leftovers that
-    /// need consent (an earlier delete has failed, and another try could lose something) come first, and then resources
-    /// with data.
+    /// manages them too. The sample is empty unless the plan removes the stack or destroys data.
     pub(crate) fn sample_of_doomed_resources(&self) -> Vec<DoomedResource> {
         let mut steps: Vec<&Step> = self.plan().steps().filter(|step| deletes_resource(step)).collect();
 
@@ -50,7 +50,7 @@ impl StackPlan {
             return Vec::new();
         }
 
-        // `false` sorts first.
+        // The leftovers that need consent come first, and then the resources with data, because `false` sorts first.
         steps.sort_by_key(|step| (!is_leftover_needing_consent(step), !destroys_data(step)));
 
         steps.into_iter().filter_map(|step| self.doomed_resource(step)).take(MAX_SAMPLED_RESOURCES).collect()
@@ -58,6 +58,8 @@ impl StackPlan {
 
     /// Returns the resource that a step deletes, or `None` if its physical id is not known.
     fn doomed_resource(&self, step: &Step) -> Option<DoomedResource> {
+        // CloudFormation knows a resource by the value of its `Ref`. A pending delete is no longer the resource at its
+        // address, so its identifier is used instead.
         let physical_id = if step.is_pending_delete() {
             step.identifier.clone()?
         } else {
