@@ -82,6 +82,7 @@ pub(crate) async fn work(
         Job::CreateEarly(round) => Box::pin(round.work(engine, host, config)).await,
         Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
         Job::FinishRollback(extent) => {
+            // The action does not say what has caused the rollback. Without a cancellation, it was an alarm.
             let is_cancelled = invocation.runs.cancelled_at(run).await.is_some();
             let error = if is_cancelled { cancellation::error() } else { error_after_alarm() };
             Box::pin(roll_back(engine, host, config, stack, error, *extent)).await
@@ -100,6 +101,8 @@ pub(crate) async fn work(
         Job::CleanUp => match Box::pin(clean_up_after_deploy(engine, host, config, stack)).await {
             Ok(worked) => Ok(worked),
             Err(error) => {
+                // A lost lock or a retryable error fails the invocation. After any other error, the stack is deployed,
+                // and its deletes are pending.
                 let unfinished_state = clean_up::after_failure(&error)?;
                 Ok(Worked::Failed(error, unfinished_state))
             }
@@ -133,7 +136,7 @@ async fn apply(
         exports.save_keeps_stack_id().await?;
     }
 
-    // This future does nothing until it is awaited, so the proxy stack is prepared first.
+    // The apply starts only when this future is awaited, which is after the work on the proxy stack below.
     let applying = Box::pin(engine.apply(&tree, plan, &options));
     let Some(proxy) = &plan.proxy else { return applying.await };
 
@@ -306,6 +309,9 @@ async fn ensure_stack_id_and_read_plan(
 }
 
 /// Returns the recorded `AWS::StackId`. A record that has none first gets the id of the session, but only in memory.
+///
+/// `note_deploy` puts the id into a new `deploy` section. If the record is in S3 already and has resources, that
+/// section also notes that another tool has deployed the stack.
 pub(crate) async fn ensure_stack_id(host: &AwsHost<'_>) -> String {
     let session = host.exports.session;
     let is_stored = host.exports.record_store.lock().await.stored(&StackPath::ROOT).is_some();

@@ -26,6 +26,7 @@ const CACHE_REPOSITORY: &str = "cdkd-build-cache";
 
 pub(crate) struct Builds<'a> {
     publishing: &'a Publishing<'a>,
+    /// The ARN of the execution that publishes. Each build stores it, so that a later invocation finds its own builds.
     execution: &'a str,
     /// This is `None` if the installation does not build images.
     builder: Option<ImageBuilder>,
@@ -39,7 +40,6 @@ pub(crate) struct Builds<'a> {
 }
 
 impl<'a> Builds<'a> {
-    /// `execution` is the ARN of the execution that publishes.
     pub fn new(publishing: &'a Publishing<'a>, execution: &'a str) -> Self {
         let builder = ImageBuilder::new(publishing.invocation);
         Self {
@@ -121,6 +121,7 @@ impl<'a> Builds<'a> {
 
         let folder = self.upload_context(image, source).await?;
 
+        // The build uses the cache in the installation's registry, and pushes to that of the image. Often they are one.
         let mut registries = vec![own_host, host];
         registries.dedup();
         let image_to_build = ImageToBuild {
@@ -163,7 +164,8 @@ impl<'a> Builds<'a> {
     ) -> Result<Build, Stop> {
         loop {
             match builder.start(image_to_build).await {
-                // The queue of CodeBuild has room for five times as many builds as may run at the same time.
+                // The start is tried again after a pause. The queue of CodeBuild has room for five times as many builds
+                // as may run at the same time.
                 Err(error) if is_queue_full(&error) => {}
                 started => return Ok(started?),
             }

@@ -80,6 +80,7 @@ impl Line {
             has_stale_selection: false,
         };
         for object in reads.await {
+            // A run may have left the line since the listing.
             let Some(object) = object? else { continue };
             // A newer version of cdkd may have written a document that this version cannot read. Skipping the document
             // is safe: at worst this run overtakes the other run.
@@ -148,9 +149,9 @@ impl Line {
         let mut liveness_by_run = BTreeMap::new();
         let mut refusal = None;
 
-        // `decide` makes no requests, so each round fetches the one fact that it asks for. With `AskIfRunning`, that is whether
-        // an earlier run in the line is still alive. With `TakeLocks`, it is whether the locks are free. If they are
-        // not, `refusal` gets the `StackLocked` error, and the next round answers `Wait` or `End`.
+        // `decide` makes no requests, so each round fetches the one fact that it asks for. With `AskIfRunning`, that is
+        // whether an earlier run in the line is still alive. With `TakeLocks`, it is whether the locks are free. If
+        // they are not, `refusal` gets the `StackLocked` error, and the next round answers `Wait` or `End`.
         loop {
             let is_first_question = liveness_by_run.is_empty();
             match decide(&this_run, &earlier_runs, &liveness_by_run, refusal.as_ref(), settings::now()) {
@@ -158,7 +159,8 @@ impl Line {
                     if is_first_question && holds_any_lock(invocation, run, &this_run.stacks).await? =>
                 {
                     // This run already holds a lock, so an earlier try of this step has had its turn. The runs ahead of
-                    // it no longer matter.
+                    // it no longer matter. The locks are read only before the first question, because this loop takes
+                    // none between two questions.
                     earlier_runs.clear();
                 }
                 Turn::AskIfRunning(other) => {
@@ -207,6 +209,7 @@ impl Line {
         mut this_run: WaitingRun,
         reason: Error,
     ) -> Result<()> {
+        // `waits_for` makes the document change with the holder of the lock, so that the notice is written again.
         this_run.waits_for = holder(&reason).map(str::to_owned);
 
         if self.own_document.as_ref() != Some(&this_run) {
@@ -312,6 +315,7 @@ pub(crate) async fn remove_ended(invocation: &Invocation) -> Result<()> {
     all_of(removals.await)
 }
 
+/// Removes a run from the line, by deleting all versions of its document.
 async fn remove_position(invocation: &Invocation, position: &Position) -> Result<()> {
     let settings = &invocation.settings;
     let keep_current = false;
@@ -387,8 +391,8 @@ fn is_soon_free(refused: &Error) -> bool {
 /// Takes all locks or none.
 ///
 /// The locks are usually free, so all are tried at once. If that fails for any lock, the others are given up again, and
-/// the locks are taken one by one in the order of their keys. In that order, two runs that need the same stacks cannot
-/// block each other, and the refusal names the first locked stack.
+/// the locks are taken one by one in the order of `keys`, which `begin` has sorted. In that order, two runs that need
+/// the same stacks cannot block each other, and the refusal names the first locked stack.
 async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<HeldLocks> {
     if keys.len() > 1 {
         let attempts = each(&keys, |key| lock_one(invocation, run, key)).await;

@@ -48,6 +48,8 @@ struct Replacement {
 }
 
 /// Restores the lost records of a stack under its lock, or in a dry run only reports what would be restored.
+///
+/// A journal of an earlier run stays as it is. The next run applies it to the restored records.
 pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result<Restored> {
     let key = find_stack(invocation, &payload.stack.root(), payload.region).await?;
     if payload.dry_run {
@@ -58,7 +60,7 @@ pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result
         });
     }
 
-    // A journal of an earlier run stays as it is. The next run applies it to the restored records.
+    // A restore has no execution of Step Functions, so the lock names this invocation instead.
     let execution = format!("restore-{}", invocation.request_id);
     let owner = LockOwner { execution, operation: "restore".to_owned(), nonce: settings::nonce()? };
     let taken = take_lock(invocation, &key, &owner).await?;
@@ -171,6 +173,7 @@ async fn resources_also_in_other_stacks(
             if !own_resources.iter().any(is_in_other_record) {
                 continue;
             }
+            // `is_lost` makes requests, so it is asked only about a record that shares a resource.
             if !counts_lost_stacks && is_lost(invocation, &key).await? {
                 continue;
             }

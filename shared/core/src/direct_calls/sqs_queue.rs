@@ -72,6 +72,7 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
         }
     }
 
+    // Unlike `TagQueue`, `CreateQueue` spells this parameter in lower case.
     input["tags"] = desired_tags.into();
     // While SQS still holds the name of a deleted queue, it refuses this request. The whole create is then tried again
     // (requirement P17).
@@ -128,8 +129,8 @@ fn read_tags(calls: &mut Calls<'_>, url: &Value) -> OrStop<Option<Value>> {
 /// Whether a successful probe has created a new queue. That happens if SQS releases the name between the lookup and the
 /// probe. But the probe also succeeds for an existing queue with the same attributes, so the tags decide.
 ///
-/// `earlier_tags` are the tags from the lookup. If they had `cdkd:token`, and the queue has no tags now, it is a new
-/// one.
+/// `earlier_tags` are the tags from the lookup. If they had `MARK`, the tag `cdkd:token` that cdkd sets in a create,
+/// and the queue has no tags now, it is a new one.
 fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value) -> OrStop<bool> {
     if earlier_tags[MARK].is_null() {
         // The queue was not cdkd's, so a lack of tags would not show that it is a new one.
@@ -141,9 +142,10 @@ fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
-    let settings: Vec<&str> =
+    // A removed attribute needs its default value again, so such an update is handed to Cloud Control.
+    let attribute_names: Vec<&str> =
         TYPE.properties.iter().copied().filter(|name| is_queue_attribute(name)).collect();
-    change.must_not_remove(&settings)?;
+    change.must_not_remove(&attribute_names)?;
 
     let url = change.identifier;
     let attributes = attributes(change.desired, |name| change.affects(name));

@@ -166,7 +166,8 @@ fn evaluate_outputs(
         if let Some(export_name) = export_name
             && export_name != *name
         {
-            if template.outputs.contains_key(&export_name) {
+            let is_name_of_other_output = template.outputs.contains_key(&export_name);
+            if is_name_of_other_output {
                 ambiguous_keys.insert(export_name);
             } else {
                 outputs_by_export_name.push((export_name, output));
@@ -174,7 +175,8 @@ fn evaluate_outputs(
         }
     }
 
-    // Of two outputs with one export name, the later one is exported.
+    // Of two outputs with one export name, the later one is exported. If that one cannot be evaluated, the value of the
+    // earlier one must not remain.
     for (export_name, output) in outputs_by_export_name {
         if let Ok(value) = evaluate(&output.value) {
             values.insert(export_name, value);
@@ -189,13 +191,14 @@ fn evaluate_outputs(
 
 /// Returns the name of an export, or `None` if it is not known for certain.
 fn evaluate_export_name(expression: &Value, evaluate: impl Fn(&Value) -> Result<Node>) -> Option<String> {
-    // A literal name is used as it is spelled.
+    // A literal name is used as it is spelled, even if it contains `${`.
     if let Value::String(literal) = expression {
         return Some(literal.clone());
     }
 
     let evaluated = evaluate(expression).ok()?;
     let name = evaluated.as_plain()?;
+    // An evaluated name that still has `${`, as `Fn::Sub` makes it from `${!Name}`, counts as unknown.
     let has_placeholder = name.contains("${");
     if has_placeholder { None } else { Some(name.to_owned()) }
 }

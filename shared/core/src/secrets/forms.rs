@@ -15,8 +15,9 @@ use zeroize::Zeroizing;
 /// The length up to which a plaintext is considered short. Short plaintexts occur in many texts by chance, so
 /// one is recognized only if it is the whole text.
 const MAX_SHORT_LENGTH: usize = 3;
-/// The length from which another form of a plaintext is recognized inside of a word. Shorter ones are recognized only
-/// as whole words: `admin` is not taken for a part of `AdministratorAccess`.
+/// The length from which a plaintext in another case or in Base64 is recognized inside of a word. Shorter forms are
+/// recognized only as whole words: `admin` is not taken for a part of `AdministratorAccess`. A plaintext that is cut
+/// off also needs at least this many characters to be recognized.
 const MIN_DISTINCTIVE_LENGTH: usize = 8;
 
 /// A text in which plaintexts are searched.
@@ -31,7 +32,8 @@ pub(super) struct Haystack<'t> {
 /// instead of encoding the plaintext.
 struct Unescaped {
     bytes: Zeroizing<Vec<u8>>,
-    /// For each decoded byte, its position in the original text. The length of that text comes last.
+    /// For each decoded byte, its position in the original text. The length of that text comes last. For example,
+    /// `a%20b` has the positions 0, 1, 4 and 5.
     positions: Vec<usize>,
 }
 
@@ -82,7 +84,8 @@ impl<'t> Haystack<'t> {
 /// The forms of one plaintext.
 pub(super) struct Forms {
     plain: Zeroizing<String>,
-    /// Empty for a short plaintext (see [`MAX_SHORT_LENGTH`]).
+    /// The forms that are fixed texts. `find` searches for percent escapes and for cut-off forms by other means. The
+    /// list is empty for a short plaintext (see [`MAX_SHORT_LENGTH`]).
     spellings: Vec<Form>,
     /// How many characters the plaintext has.
     length: usize,
@@ -119,8 +122,8 @@ impl Form {
         }
     }
 
-    /// Creates a form that AWS has derived from the plaintext. If it is shorter than `MIN_DISTINCTIVE_LENGTH`, it
-    /// matches only as a whole word.
+    /// Creates a form that may occur by chance where the plaintext does not: one in another case, or in Base64. If it
+    /// is shorter than `MIN_DISTINCTIVE_LENGTH`, it matches only as a whole word.
     fn derived(text: impl Into<String>) -> Self {
         let form = Self::exact(text);
         Self { whole_word: form.text.chars().count() < MIN_DISTINCTIVE_LENGTH, ..form }
@@ -254,6 +257,7 @@ fn spellings_of(plain: &str) -> Vec<Form> {
 fn occurrences<'t>(text: &'t str, form: &'t str) -> impl Iterator<Item = usize> + 't {
     let text = text.as_bytes();
     let form = form.as_bytes();
+    // The form can begin only where enough of the text is left for it.
     let beginnings = text.get(..(text.len() + 1).saturating_sub(form.len())).unwrap_or_default();
     memchr::memchr_iter(form.first().copied().unwrap_or_default(), beginnings)
         .filter(move |start| text.get(*start..).is_some_and(|rest| rest.starts_with(form)))

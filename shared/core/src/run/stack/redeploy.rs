@@ -3,7 +3,8 @@
 //!
 //! Such a *redeploy* sets parameters, recreates a resource, reverts drift, *releases* a resource (stops managing it),
 //! or lets the stack [follow](super::references::followers) new values of other stacks. The user expects little to
-//! change then, so these checks refuse a plan that would undo a later deploy or change anything unrelated.
+//! change then, so these checks refuse a plan that would undo a later deploy or change anything unrelated. The flag
+//! `only_forgets` marks a run that releases resources.
 //!
 //! Two functions also serve other runs. `check_expected_revision` guards rollbacks and prunes. `spare_leftovers`
 //! decides for every run what becomes of the *leftovers*, the resources that an earlier run failed to delete.
@@ -38,8 +39,7 @@ pub fn check_repeated_revision(
     if deployed.is_some_and(|deployed| deployed.clone().encode().digest == *repeated) {
         return Ok(());
     }
-    let message = format!("another deploy changed {key} while this one was starting");
-    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key))
+    Err(changed_meanwhile_error(key))
 }
 
 /// Returns the digest of the revision that a record names, as in [`StackConfig::expected_revision`]. An empty string
@@ -57,11 +57,16 @@ pub fn named_revision(record: Option<&Record>) -> String {
 /// # Errors
 /// Returns `PlanOutdated`.
 pub fn check_expected_revision(key: &RecordKey, config: &StackConfig, record: Option<&Record>) -> Result<()> {
-    if config.expected_revision.as_ref().is_none_or(|expected| *expected == named_revision(record)) {
+    let Some(expected) = &config.expected_revision else { return Ok(()) };
+    if *expected == named_revision(record) {
         return Ok(());
     }
+    Err(changed_meanwhile_error(key))
+}
+
+fn changed_meanwhile_error(key: &RecordKey) -> Error {
     let message = format!("another deploy changed {key} while this one was starting");
-    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key))
+    with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key)
 }
 
 impl UnplannedStack {
@@ -108,6 +113,7 @@ impl UnplannedStack {
             return Ok(());
         }
 
+        // As a revert does, this run deploys the same revision again, and so the same changes count as unrelated.
         let Some((step, change)) = first_change_beyond_drift(plan) else { return Ok(()) };
 
         let message = format!(
@@ -140,6 +146,7 @@ impl UnplannedStack {
             return;
         }
 
+        // Any other run tries the deletes again, with three exceptions, and warns about each resource that it spares.
         // A rollback spares the leftovers that are older than the deploys which it undoes.
         let mut spared = match self.rollback_resources() {
             Some(rollback_resources) => SparedLeftovers::for_rollback(&plan.deletes, rollback_resources),
@@ -147,7 +154,7 @@ impl UnplannedStack {
         };
         // The app may still use a leftover bucket by its name, so another try to delete it needs the user's consent.
         spared.add_those_without_consent(plan, &self.record, &self.allowed_leftovers);
-        // A VPC has to stay while a leftover security group of another stack uses it.
+        // A resource stays while a leftover of another stack may use it, as a security group uses its VPC.
         spared.add_held(plan, &self.held_by_leftovers);
 
         let warnings = plan.warnings_of_leftovers(&spared);

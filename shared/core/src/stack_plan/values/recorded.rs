@@ -89,7 +89,8 @@ fn secret_reference(state: &ResourceState) -> Option<Node> {
     if !schema::minted_secrets(type_name).contains(&name) {
         return None;
     }
-    attribute(ResourceAddress::detached(), state, name).ok()
+    let no_address = ResourceAddress::detached();
+    attribute(no_address, state, name).ok()
 }
 
 /// Returns the properties and attributes from which `Ref` is computed, or null if the identifier is enough for that.
@@ -99,15 +100,15 @@ fn model_for_reference(state: &ResourceState) -> Value {
         return Value::Null;
     }
 
-    // The `Ref` of a security group is its `GroupName` if the template has no `VpcId`. `name` is such a deciding
-    // property. The model also has the attributes, where AWS may have returned a `VpcId` anyway. So that value is
-    // removed.
+    // For some types, the `Ref` depends on whether the template sets a property. That of a security group is its
+    // `GroupName` if the template has no `VpcId`. The model also has the attributes, where AWS may have returned a
+    // `VpcId` anyway. So that value is removed.
     let mut model = state.model();
-    if let Some((name, _)) = facts(type_name).attributes.reference_without
-        && state.properties().get(name).is_none()
+    if let Some((deciding_property, _)) = facts(type_name).attributes.reference_without
+        && state.properties().get(deciding_property).is_none()
         && let Some(members) = model.as_object_mut()
     {
-        members.shift_remove(name);
+        members.shift_remove(deciding_property);
     }
     model
 }
@@ -151,8 +152,8 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     Err(missing_attribute(address, state, name))
 }
 
-/// Returns the identifier with which a masked value of a resource is fetched again later. For a custom resource that is the token
-/// of the call that returned the value.
+/// Returns the identifier with which a masked value of a resource is fetched again later. For a custom resource that is
+/// `answered`, the id of the handler's last response.
 fn identifier_for_secrets(state: &ResourceState) -> &str {
     if schema::is_custom(state.type_name()) {
         return state.cdkd_metadata().answered.as_str().unwrap_or_default();
@@ -202,13 +203,16 @@ fn missing_attribute_hint(address: &ResourceAddress, state: &ResourceState, name
 /// Whether an adoption has recorded only the attributes that were in use. That happens where Cloud Control cannot tell
 /// the attributes: for a custom resource, and for a resource that CloudFormation manages.
 fn has_only_used_attributes(state: &ResourceState) -> bool {
-    // `state.stack()` is the CloudFormation stack that manages the resource, if any does.
-    let is_in_cloudformation = state.stack().is_some();
     if schema::is_custom(state.type_name()) {
-        state.is_imported() || is_in_cloudformation
+        state.is_imported() || is_in_cloudformation(state)
     } else {
-        state.is_imported() && is_in_cloudformation
+        state.is_imported() && is_in_cloudformation(state)
     }
+}
+
+/// Whether a CloudFormation stack manages the resource.
+fn is_in_cloudformation(state: &ResourceState) -> bool {
+    state.stack().is_some()
 }
 
 /// Whether an attribute that is missing from the record can be read through Cloud Control. A valid attribute may be
@@ -220,8 +224,7 @@ fn has_only_used_attributes(state: &ResourceState) -> bool {
 /// - Another resource adds the attribute later. That is the case for `Ipv6CidrBlocks` of a VPC
 ///   (`ATTRIBUTE_ADDED_AFTER_CREATE`).
 pub(crate) fn can_read_missing_attribute(state: &ResourceState, name: &str) -> bool {
-    let is_in_cloudformation = state.stack().is_some();
-    if is_in_cloudformation || state.is_unfinished() {
+    if is_in_cloudformation(state) || state.is_unfinished() {
         return false;
     }
     let Some(schema) = schema::lookup(state.type_name()) else { return false };
@@ -236,11 +239,13 @@ pub(crate) fn can_read_missing_attribute(state: &ResourceState, name: &str) -> b
         return true;
     }
 
-    let may_be_missing = !state.is_by_cloud_control() || name == ATTRIBUTE_ADDED_AFTER_CREATE;
+    let may_be_from_command_line_tool = !state.is_by_cloud_control();
+    let may_be_missing = may_be_from_command_line_tool || name == ATTRIBUTE_ADDED_AFTER_CREATE;
     may_be_missing && names_of_attributes(&schema).any(|attribute_name| attribute_name == top_level_name)
 }
 
-/// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its resource.
+/// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its
+/// resource. It relies on the details `logicalId` and `attribute`, which `missing_attribute` sets.
 pub(crate) fn readable_missing_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
     error
         .single_errors()
@@ -265,6 +270,9 @@ fn readable_missing_attribute(record: &Record, error: &Error) -> Option<(Resourc
 
 /// Converts a value that AWS or a handler has returned. A masked text becomes a secret that is read from its resource.
 /// A reference to the attribute store becomes a secret that is read from that store. Any other text is plain.
+///
+/// `type_name`, `identifier` and `attribute` say where a masked text is read. `attribute` grows into a path on the way
+/// down, such as `Nested.List.1`.
 fn returned_value_to_node(
     value: &Value,
     type_name: &ResourceType,

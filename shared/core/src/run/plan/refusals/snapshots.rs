@@ -98,7 +98,7 @@ impl RunPlan<'_> {
             let Some(source_state) = &source_update.before else { continue };
 
             // The snapshot is stranded if its source names a deleted resource before its update, and no longer after
-            // it. The properties are searched as one text.
+            // it. The properties are searched as one text. Only the first such resource of each stack is reported.
             let before = Value::from(source_state.properties().to_string());
             let after = Value::from(source_update.desired.to_string());
             for stack in &deleting_stacks {
@@ -129,10 +129,11 @@ impl RunPlan<'_> {
         let mut outdated = Vec::new();
         for stack in &self.stacks {
             for (address, state) in stack.record().resource_states() {
-                if !is_tracked_snapshot(state.type_name()) || removes_resource(stack, address) {
+                if !is_tracked_snapshot(state.type_name()) || may_remove(stack, address) {
                     continue;
                 }
                 let dependencies = state.dependency_list();
+                // A `Capture` finds the sources of a snapshot. There is none if cdkd does not know their types.
                 let Some(capture) = Capture::for_snapshot(state, &dependencies) else { continue };
                 let snapshot = ResourceInRun { key: stack.key(), id: address };
 
@@ -158,6 +159,7 @@ fn update_steps(stack: &StackPlan) -> impl Iterator<Item = &Step> {
     stack.plan().applies.iter().filter(|step| step.operation == Operation::Update)
 }
 
-fn removes_resource(stack: &StackPlan, address: &ResourceAddress) -> bool {
+/// Whether the plan of a stack deletes, retains or may replace a resource.
+fn may_remove(stack: &StackPlan, address: &ResourceAddress) -> bool {
     stack.plan().steps().any(|step| step.id == address && step.may_remove_resource())
 }

@@ -28,16 +28,19 @@ impl UnplannedStack {
         }
         let tree = self.tree()?;
         let root = tree.stack(&StackPath::ROOT)?;
+        // These are the resources that the expression of each output names in the template.
         let references = listing.references(&root.template.output_references(&root.conditions));
         let deleted = DeletedResources::from_certain_deletes(plan.steps(), &self.record);
         let steps_that_may_replace = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
         let maybe_replaced = DeletedResources::from_steps(steps_that_may_replace, &self.record);
 
+        // The readers have the recorded values, so the loop visits those, and compares them with `listing`.
         let mut warnings = Vec::new();
         for (name, value) in self.record.outputs().iter().filter(|(name, _)| outputs_in_proxy.contains(*name))
         {
             let referenced_in = |resources: &DeletedResources| {
-                resources.referred_to_by(value, None, references.named_by(name)).cloned()
+                let no_provenance = None;
+                resources.referred_to_by(value, no_provenance, references.named_by(name)).cloned()
             };
             let outcome = match listing.entries.get(name) {
                 None => "is removed".to_owned(),

@@ -5,7 +5,9 @@
 //! begin to import it.
 //!
 //! `run/steps/resolve/retire.rs` calls [`decide`] to choose the exports. Planning then calls `keep_retired`, which
-//! takes their resources out of the deletes.
+//! takes their resources out of the deletes. It finds these resources by the *provenance* of each export, which
+//! `inferred_origins` supplies if the record lacks it. Planning also calls `check_retired_imports`, and the clean-up
+//! calls `keep_as_planned`.
 //!
 //! A retired export is protected like any other export. The first deploy that finds no importer *withdraws* the export
 //! (begins to remove it), and scans for importers again before it deletes anything. So an import that another run adds
@@ -37,7 +39,8 @@ use crate::template::StackTree;
 #[derive(Clone, Debug)]
 pub struct Candidate {
     key: RecordKey,
-    /// The names that its templates import.
+    /// The names that its templates import. This field and `has_stuck_delete` describe the stack as a consumer, and the
+    /// two lists below describe it as a producer.
     imports: BTreeSet<ExportName>,
     /// Whether the delete of one of its resources keeps failing. That resource may use any earlier import of the stack,
     /// as a security group that cannot be deleted still uses the imported VPC.
@@ -103,7 +106,8 @@ fn exports_in_use(producer: &Candidate, stacks: &[Candidate], retired: &[Retirem
 }
 
 /// Whether a consumer gives its import up in this run: its templates no longer have the import, and it keeps no
-/// resource that may still use it.
+/// resource that may still use it. A consumer outside of the run gives nothing up. One that retires an export keeps
+/// resources for it, and so counts as keeping all of its imports.
 fn drops_import(consumer: &Consumer, stacks: &[Candidate], retired: &[Retirements]) -> bool {
     for (stack, retired_in_stack) in stacks.iter().zip(retired) {
         if stack.key != root_stack_of(&consumer.key) {
@@ -156,6 +160,7 @@ fn neighbours_by_id<'s>(steps: &[&'s Step]) -> BTreeMap<&'s ResourceAddress, Vec
         steps.iter().map(|&step| (&step.id, Vec::new())).collect();
     for &step in steps {
         for need in &step.needs {
+            // A dependency that is not among the steps connects nothing.
             let Some(neighbours_of_need) = neighbours.get_mut(&need) else { continue };
             neighbours_of_need.push(&step.id);
             neighbours.entry(&step.id).or_default().push(need);
@@ -235,10 +240,11 @@ impl UnplannedStack {
             // `with_withdrawn_exports_restored` restores the exports that an interrupted run had begun to remove.
             let record = with_withdrawn_exports_restored(record);
             for (name, importers) in &self.exports_to_retire {
+                // The export may belong to another record of this stack or of its nested stacks.
                 let Some(value) = record.export(name) else { continue };
 
-                // The *provenance* of a value lists the resources from which it comes. It is recorded, or else inferred
-                // by the plan.
+                // The *provenance* of a value lists the resources from which it comes. It is recorded, or else planning
+                // has put it into `plan.inferred` with `inferred_origins`.
                 let provenance = origins::find(recorded_origins, name, &value)
                     .or_else(|| origins::find(&plan.inferred, name, &value));
                 let mut needed_addresses = self.resources_to_keep_for(provenance, &all_resources);
@@ -318,6 +324,7 @@ impl UnplannedStack {
                 );
                 // The resources are in this stack, so no other stack has passed their values on.
                 let no_relaying_stacks = Vec::new();
+                // A provenance names its resources by fingerprints (digests that identify the physical resources).
                 let resources = all_resources
                     .fingerprints(&ids)
                     .map(|fingerprint| (fingerprint.clone(), no_relaying_stacks.clone()))
@@ -361,7 +368,7 @@ impl UnplannedStack {
         ids
     }
 
-    /// Refuses new imports of retired exports.
+    /// Refuses new imports of retired exports. Here this stack is the consumer, and `imported` has what it imports.
     pub(crate) fn check_retired_imports(&self, imported: &Imported) -> Result<()> {
         let new_retired_imports = imported
             .exports
