@@ -81,13 +81,13 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let older_than = parse_age(&payload.older_than)?;
     let now = settings::now();
     let margin = MARGIN.min(invocation.time_left(Duration::ZERO) / 2);
-    let Some(marker) = invocation.assets.read_marker(&region).await? else {
+    let Some(bootstrap_marker) = invocation.assets.read_marker(&region).await? else {
         return Ok(json!({
             "message": format!("Nothing to do: {region} has no asset storage of cdkd's own."), "done": true,
         }));
     };
 
-    let storage = &marker.storage;
+    let storage = &bootstrap_marker.storage;
     let checks_repository = true;
     invocation.assets.check_storage(&region, storage, checks_repository).await?;
     // `None` means that the time has run out. The hashes found so far are cached for the next invocation.

@@ -1,6 +1,8 @@
 //! The action `watch` monitors a deploy's rollback alarms after its stacks are applied. Each invocation polls the
 //! CloudWatch alarms once, and checks whether the deploy was cancelled. The state machine waits and invokes it again
 //! until the monitoring time is over.
+//!
+//! At the end of the run, `ending/finish.rs` calls `report_rollback`.
 
 use std::time::Duration;
 
@@ -30,7 +32,8 @@ pub(crate) struct Watched {
     until: Timestamp,
     /// The seconds until the next poll, or 0 if there is none.
     wait: u64,
-    /// The error of the run, or null if all alarms are quiet.
+    /// The error for an alarm or a cancellation. It is null otherwise, and the state machine then keeps any error that
+    /// a stack has had.
     error: Option<CaughtError>,
     /// Whether the stacks have to be rolled back now.
     undo: bool,
@@ -47,7 +50,8 @@ pub(crate) async fn watch(
     let task = config.deploy()?;
 
     // The rollback triggers name the alarms and the monitoring time. Those from the step `prepare` take precedence over
-    // those in the configuration of the run.
+    // those in the configuration of the run, because they may add the alarms of stacks that are redeployed to get new
+    // values.
     let triggers = prepared.triggers.as_ref().or(task.guards.triggers.as_ref()).cloned().unwrap_or_default();
     let until = until.unwrap_or(now + Duration::from_mins(triggers.monitoring_time_minutes.into()));
 

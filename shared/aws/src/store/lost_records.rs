@@ -11,6 +11,10 @@
 //!
 //! *The tool* is the separate npm tool `cdkd`, and not `cdkdctl`. It uses the same bucket, and may delete a record
 //! legitimately.
+//!
+//! `in_stack` examines a stack and its nested stacks with all evidence. `overwritten_version`, `unless_overwritten` and
+//! `with_restore_hint` examine one record by its S3 versions alone (`Evidence::None`). They notice an overwritten
+//! record, but never a missing one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,6 +139,7 @@ impl<'a> LostRecords<'a> {
 
         let mut keys_without_record = Vec::new();
         for name in &names {
+            // Traces are stored under the name of their stack, so a folder with any other name has none.
             let Ok(stack) = name.parse::<StackName>() else { continue };
             let key = RecordKey::new(stack, region.clone());
             if !key.stack.is_nested() && !keys_with_record.contains(&key) {
@@ -272,7 +277,8 @@ impl<'a> LostRecords<'a> {
         Ok(self.traces_below(&folder).await?.into_keys().map(|key| key.region).collect())
     }
 
-    /// Lists a folder of traces, and returns the keys and times of the objects for each stack that is not nested.
+    /// Lists a folder of traces, and returns the keys and times of the objects for each stack that is not nested. The
+    /// key of a trace has the form `cdkd-templates/{prefix}/{stack}/{region}/…`. Other objects are skipped.
     async fn traces_below(self, folder: &str) -> Result<BTreeMap<RecordKey, Vec<(String, Timestamp)>>> {
         let settings = &self.state.settings;
         let traces_folder = listed_folder(&settings.prefix);

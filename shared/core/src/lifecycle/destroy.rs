@@ -75,12 +75,14 @@ impl Engine<'_> {
         self.delete_all(deletes, async |step| self.delete_or_abandon(step).await).await
     }
 
-    /// Whether a step retains its resource only because the input of this destroy says so.
+    /// Whether a step retains its resource only because the input of this destroy says so. Such a resource does not
+    /// wait for the second pass, and may leave the record in the first.
     fn is_retained_only_by_input(&self, step: &Step) -> bool {
         !step.is_pending_delete() && step.retains() && !self.is_retained_by_policy(step)
     }
 
-    /// Whether the deletion policy of a step's resource, or of a nested stack around it, retains it.
+    /// Whether the deletion policy of a step's resource, or of a nested stack around it, retains it. Only the current
+    /// resource of a logical id counts, so a pending delete never waits for the second pass.
     fn is_retained_by_policy(&self, step: &Step) -> bool {
         if step.is_pending_delete() {
             return false;

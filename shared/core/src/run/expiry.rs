@@ -103,6 +103,9 @@ pub fn warning_marker(key: &RecordKey, prefix: &str, expires_at: Timestamp) -> S
 }
 
 /// Returns why an expired stack is not destroyed, if the records show a reason.
+///
+/// The sweep tests the same conditions in `is_expired_and_unprotected` and `destroyable_groups`, except for imported
+/// resources. For those, the run itself refuses the destroy (`run/plan/refusals/owners.rs`).
 pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Option<String> {
     const MAX_LISTED: usize = 10;
 

@@ -1,9 +1,13 @@
 //! Declares `metadata.cdkd`, the field in which cdkd keeps its own bookkeeping for each resource in a state record.
 //!
-//! Other tools share the record, so everything that only cdkd needs goes here. The methods of `ResourceState` read and write these
-//! fields, and `docs/contributing/state-record.md` describes them. A *nonce* is the random id of a run's lock, and identifies the
-//! run. A *pending delete* is an entry for a physical resource that has yet to be deleted. An *attachment* is a setting of another
-//! resource, such as the policy of a bucket.
+//! Other tools share the record, so everything that only cdkd needs goes here. The methods of `ResourceState` read and
+//! write these fields. `docs/contributing/state-record.md` is generated from their comments, so run `cargo xtask test
+//! generated_page` after changing one.
+//!
+//! A *nonce* is the random id of a run's lock, and identifies the run. A *pending delete* is an entry for a physical
+//! resource that has yet to be deleted. An *attachment* is a setting of another resource, such as the policy of a
+//! bucket. An *expanded* resource is one that cdkd deploys as several `parts`, each with a `key` such as
+//! `RoleName:Worker`. The field `texts` has the *notes* that `secrets/placeholders.rs` describes.
 //!
 //! A `Field` is like an `Option`, but writes back a value that it cannot read, and a `List` is a `Field` with a list of them. `Verbatim`
 //! writes an object back as it was read. All three are in `field.rs`.

@@ -5,7 +5,12 @@
 //!
 //! An unanswered update is kept in the state of its resource (`note_unanswered_update`). Earlier versions of cdkd
 //! stored it in this field instead, and gave both kinds of entry the token of the request as their value. So an entry
-//! with a token counts as an update if the record has the resource, and as a create otherwise.
+//! with a token counts as an update if the record has the resource, and as a create otherwise. In this sample, `Seed`
+//! is a create, and `Migration` comes from an earlier version:
+//!
+//! ```text
+//! "unansweredCalls": { "Seed": "create", "Migration": "{token}" }
+//! ```
 
 use super::{Change, Record, ResourceState};
 use crate::address::ResourceAddress;
@@ -27,7 +32,8 @@ impl Record {
 
         let mut warnings = Vec::new();
         for address in self.deploy().unwrap_or_default().unanswered_calls.keys() {
-            if unanswered_updates.iter().all(|(updated, _)| updated.as_str() != address) {
+            let is_update = unanswered_updates.iter().any(|(updated, _)| updated.as_str() == address);
+            if !is_update {
                 warnings.push(format!(
                     "the handler of `{address}` had not responded to a Create request when an earlier \
                      deploy stopped waiting for this custom resource. Check whether it created anything \
@@ -59,6 +65,7 @@ impl Record {
 
         let mut state = recorded.clone();
         // The next deploy sends the properties that count as changed by hand, even if the template is unchanged.
+        // `ServiceToken` is left out. It names the handler, and is no setting of the resource.
         state.add_changed_by_hand(names.filter(|name| *name != "ServiceToken"));
         Some(Change::Put { address: address.clone(), state })
     }

@@ -1,6 +1,7 @@
 //! Restores a setting that the delete of one custom resource takes from its *neighbours*: the other custom resources of
-//! the same type that work on the same target. The `shared_setting` of a type in [`crate::resource_types`] names such a
-//! setting.
+//! the same type that work on the same target. For example, the delete of a `Custom::S3BucketNotifications` also undoes
+//! the `NotificationConfiguration` that another one has set on the same bucket. The `shared_setting` of a type in
+//! [`crate::resource_types`] names such a setting.
 //!
 //! Before the delete, `delete` calls `mark_neighbours_for_update`. It lists the setting in `changed_by_hand` of each
 //! neighbour, which makes the next update send it although the template has not changed. After all deletes, the
@@ -27,8 +28,9 @@ impl Engine<'_> {
         // The facts about a companion (a custom resource that works on another resource) say how it names its target.
         let Some(companion) = companion(type_name) else { return Ok(()) };
 
-        let is_about_to_be_deleted = |address: &ResourceAddress| {
-            self.to_delete.borrow().iter().any(|doomed| doomed.address == address && !doomed.is_pending)
+        // A pending delete is an old resource of the address, whose current resource may stay.
+        let is_about_to_be_deleted = |neighbour: &ResourceAddress| {
+            self.to_delete.borrow().iter().any(|doomed| doomed.address == neighbour && !doomed.is_pending)
         };
 
         let mut changes = Vec::new();

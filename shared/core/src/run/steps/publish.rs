@@ -57,7 +57,7 @@ pub struct Evaluation {
     /// The *fingerprints* (digests that identify physical resources) of the existing AWS resources that the deploy has
     /// imported into the stack, such as a bucket. Other stacks may already use their values.
     imported_fingerprints: BTreeSet<String>,
-    /// The addresses that wait for a delete, as the record lists them in [`Deploy::has_leftovers`]. Unlike `leftovers`, it
+    /// The addresses that wait for a delete, as the record lists them in `Deploy::left_over`. Unlike `leftovers`, it
     /// has all custom resources too, and no dependencies.
     awaiting_delete: Vec<String>,
     /// The fingerprint of each resource that the template has, as the record lists them in [`Deploy::resources`].
@@ -307,6 +307,7 @@ pub(crate) fn record_outputs(
         let published = evaluation.stacks.get(path).map_or(&nothing_published, |stack| &stack.published);
 
         replace_outputs(record, path, published, plan, held);
+        // A record in an earlier format is raised to the current version.
         if let Some(key) = keys.get(path) {
             record.migrate(key);
         }
@@ -342,11 +343,14 @@ fn replace_outputs(
     // A failed run may have withdrawn an export that this run retires. That export is restored, provided that the plan
     // keeps resources for it. All other withdrawn exports stay withdrawn.
     let mut staying_withdrawn: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
-    staying_withdrawn.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
+    let is_retired_with_resources =
+        |name: &ExportName| plan.retired.get(name).is_some_and(|resources| !resources.is_empty());
+    staying_withdrawn.retain(|name| !is_retired_with_resources(name));
     export_state::republish_except(record, &staying_withdrawn);
 
     // Consumers may still use the earlier value of an export, such as the ARN of a replaced queue. So the earlier
-    // values are remembered before `publish` overwrites them. `origins` are the resources behind each value.
+    // values are remembered before `export_state::publish` overwrites them. `origins` are the resources behind each
+    // value.
     export_state::remember_old_values(record, published, &plan.untraced);
     export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
     origins::update(record, &published.origins, &plan.inferred);

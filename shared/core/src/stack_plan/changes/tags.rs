@@ -60,10 +60,12 @@ pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m s
     item_or_value.get("Value").unwrap_or(item_or_value).as_str()
 }
 
-/// Masks the property `name` of a model, because it may contain secrets that cdkd does not know.
+/// Masks the property `name` of a model, because it may contain secrets that cdkd does not know. `provision` calls this
+/// for a model in which any property may contain a secret that it cannot read.
 ///
-/// If the property has the tags, the tags of cdkd and of CloudFormation stay readable, because they tell who owns the resource.
-/// Another tag keeps its key only if one of the recorded properties (`recorded_properties`) has that key too.
+/// If the property has the tags, and an update can change them, the tags of cdkd and of CloudFormation stay readable,
+/// because they tell who owns the resource. Another tag keeps its key only if one of the recorded properties
+/// (`recorded_properties`) has that key too.
 pub fn masked_but_for_marks(
     schema: &TypeSchema,
     name: &str,
@@ -224,12 +226,14 @@ fn get_or_insert_at<'p>(path: &PropertyPath, properties: &'p mut Value) -> Optio
 /// What to do if a resource would get more tags than its type allows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TagLimit {
+    /// The tags are added even if they exceed the limit.
     Ignore,
     /// The tags are added only if all of them fit.
     AllOrNone,
 }
 
-/// Adds the tags that the properties do not have yet.
+/// Adds the tags that the properties do not have yet. No tags are added if the resource takes none, if its tags are
+/// below the top level, or if the value of the property is not the list or map that the schema describes.
 fn add_missing_tags(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, limit: TagLimit) {
     let Some(tagging) = schema.tagging_with(properties) else { return };
     let [property] = tagging.property.segments() else { return };

@@ -51,8 +51,9 @@ fn as_recorded(address: &ResourceAddress, state: &ResourceState) -> Resource {
     }
 }
 
-/// Removes the items of other resources from the `live` properties of a resource. Those resources are compared separately.
-/// `candidate_resources` has the results of [`list_item_resources`].
+/// Removes the items of other resources from the `live` properties of a resource. Those resources are compared
+/// separately. An item stays if the resource declares it too. `candidate_resources` has the results of
+/// [`list_item_resources`].
 pub fn without_other_resources(resource: &Resource, live: &mut Value, candidate_resources: &[Resource]) {
     for resource_list in facts(&resource.type_name).drift.listed_resources {
         let Some(items) = live.get_mut(resource_list.list).and_then(Value::as_array_mut) else { continue };
@@ -153,6 +154,7 @@ pub(crate) fn removes_accepted_items(step: &Step) -> bool {
 /// the items that `step.before` has and the template lacks, so this takes them out of `step.before`.
 pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource]) {
     let Some(state) = &mut step.before else { return };
+    // Drift detection compares only readable resources, so no other resource has accepted items.
     let Ok(parts) = readable_resources(&step.address, state) else { return };
     let Some(mut resource) = parts.into_iter().next() else { return };
 
@@ -174,6 +176,7 @@ pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource])
 pub(crate) fn with_planned_lists(mut state: ResourceState, step: &Step) -> ResourceState {
     let lists: Vec<&ListedResources> = accepted_lists(&state).collect();
     let Some(planned) = &step.before else { return state };
+    // The planned lists belong to the physical resource that the plan has seen, and apply to no other.
     if lists.is_empty() || !planned.is_same_resource(&state) {
         return state;
     }

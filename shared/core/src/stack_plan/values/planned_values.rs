@@ -42,7 +42,7 @@ pub(crate) enum PlannedChange {
     MayChange,
     /// The resource [may be replaced](Step::may_replace) or gets another ARN, so any of its values may change.
     MayBeReplaced,
-    /// The resource is created or replaced. Only the attributes that repeat its properties are known.
+    /// The resource is created, adopted or replaced. Only the attributes that repeat its properties can be known.
     New,
 }
 

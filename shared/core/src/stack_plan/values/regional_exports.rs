@@ -1,8 +1,11 @@
 //! Protects the values that CDK's `crossRegionReferences` has copied to other regions.
 //!
-//! A custom resource of CDK, the *writer*, stores each such value under a name in the consumer's region. It writes each name only
-//! once, and never updates it. If the exported resource were replaced, the consumer would keep the old ARN. So cdkd refuses to
-//! delete that resource, and warns if a value changes.
+//! A custom resource of CDK, the *writer* (`Custom::CrossRegionExportWriter`), stores each such value under a name in
+//! the consumer's region. Its property `WriterProps.exports` maps these names to their values. It writes each name only
+//! once, and never updates it. If the exported resource were replaced, the consumer would keep the old ARN. So cdkd
+//! refuses to delete that resource, and warns if a value changes.
+//!
+//! `judge` calls `refusals` and `warnings` for the plan. `lifecycle/apply.rs` calls `check_removal` during the deploy.
 
 use serde_json::Value;
 
@@ -41,7 +44,7 @@ impl KeptExport<'_> {
         self.template_value != self.published_value
     }
 
-    fn names_any(&self, deleted: &DeletedResources) -> bool {
+    fn refers_to_any(&self, deleted: &DeletedResources) -> bool {
         deleted.found_in(self.published_value).next().is_some()
     }
 }
@@ -71,12 +74,13 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
 
     // Only an export whose value changes, or whose writer depends on this step, can come from the step's resource.
     exports.retain(|export| export.has_new_value() || export.writer.needs.contains(&step.id));
+    // A retained resource stays in AWS, so the published value remains valid.
     if exports.is_empty() || step.retains() {
         return Ok(());
     }
 
     let deleted = DeletedResources::from_steps([step], record);
-    let Some(export) = exports.iter().find(|export| export.names_any(&deleted)) else {
+    let Some(export) = exports.iter().find(|export| export.refers_to_any(&deleted)) else {
         return Ok(());
     };
     let message = format!(

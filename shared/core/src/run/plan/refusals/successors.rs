@@ -45,7 +45,8 @@ impl RunPlan<'_> {
         let abandoned_stores: Vec<&ResourceState> =
             outside_stores.filter(|store| self.stops_using(store)).collect();
         let mut deletes = self.stacks.iter().flat_map(|stack| &stack.plan().deletes);
-        if abandoned_stores.is_empty() && !deletes.any(leaves_store_in_aws) {
+        let gives_up_any_store = !abandoned_stores.is_empty() || deletes.any(leaves_store_in_aws);
+        if !gives_up_any_store {
             return;
         }
         let new_stores: Vec<NewStore> = self.stacks.iter().flat_map(|stack| self.new_stores(stack)).collect();
@@ -136,6 +137,7 @@ impl Deployment {
             ending_reads.output_reads.extend(reads.output_reads);
         }
 
+        // Of the reads on record, those end that neither the root stack nor a nested stack makes any more.
         for part in self.planned.parts.values() {
             ending_reads.imports.retain(|import| !part.reads.imports.contains(import));
             ending_reads.output_reads.retain(|read| !part.reads.output_reads.contains(read));
@@ -249,11 +251,13 @@ fn has_used_store(step: &Step, store: &ResourceState) -> bool {
 /// count, because they also refer to stores that nobody uses. Other stores do not count either.
 fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> bool {
     let facts = facts(type_name);
+    // The expanded types, which cdkd deploys in parts, include policies such as `AWS::SQS::QueuePolicy`.
     let only_accompanies = facts.identity.is_attachment
         || facts.plan.is_alarm
         || is_of_iam(type_name)
         || schema::is_expanded(type_name)
         || companion(type_name).is_some();
+    // Unlike `holds_data_of_app`, which defines a store, `holds_data` is true for a log group too.
     if only_accompanies || holds_data(type_name) {
         return false;
     }
