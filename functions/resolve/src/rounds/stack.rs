@@ -1,5 +1,5 @@
 //! Plans one stack, in two stages. [`load_for_planning`] loads its templates, state record and parameter values. [`plan()`] then
-//! compares them, given the values that the stack imports. `run` calls the two for all stacks of a run, and
+//! compares them, given the values that the stack imports. `run.rs` calls the two for all stacks of a run, and
 //! [`plan_alone`] combines them for one stack just before it is deployed.
 
 use cdkd_core::Result;
@@ -51,6 +51,8 @@ pub(super) async fn load_for_planning(
 
     // Second, give the parameters their values. The record has the values of the last deploy.
     let task = config.deploy()?;
+    // An adoption records the values that CloudFormation has read from Parameter Store, even if they have changed
+    // since.
     lookups.extend(task.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
     let empty_record = Record::new(&key);
     let previous_record = repaired_record.as_ref().or(baseline.record()).unwrap_or(&empty_record);
@@ -90,6 +92,7 @@ pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imp
     if planned.needs_resources_of_others() {
         facts.resources_of_others = others.listed().await?;
     }
+    // A create may reuse a resource that an earlier deploy has retained, or leave its data behind.
     facts.retained = Box::pin(reader.retained_resources_for_creates(stack, planned.plan())).await?;
 
     Ok(planned.with_facts(facts))

@@ -52,7 +52,8 @@ impl IndexStore {
         })
     }
 
-    /// Creates the index of a region if there is none. Returns `false` if there is one, and also if the write fails.
+    /// Creates the index of a region if there is none. Returns `false` if there is one, and also if the write fails. In
+    /// both cases, the caller goes on to correct the entries that it has found to be wrong.
     pub(super) async fn create_if_absent(&self, mut index: Index) -> bool {
         let object_key = index::object_key(&self.settings.prefix, index.region());
         index.touch(settings::now());
@@ -89,6 +90,8 @@ impl IndexStore {
                     Some(index::ParsedIndex::Corrupt) => {
                         (None, Box::pin(self.index_from_records(region)).await?)
                     }
+                    // A missing index is not rebuilt here. An import that does not find its name in the index searches
+                    // all records.
                     None => (None, Index::new(region)),
                 };
 

@@ -92,6 +92,7 @@ fn has_mark_of_this_create(calls: &mut Calls<'_>, key_id: &Value) -> OrStop<bool
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
+    // KMS has no call that changes these properties, so such an update is left to Cloud Control.
     if change.affects_any(&["KeySpec", "KeyUsage", "MultiRegion", "Origin"]) {
         return Err(Stop::ByCloudControl);
     }
@@ -157,6 +158,7 @@ fn update_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
 fn delete(calls: &mut Calls<'_>, id: &str) -> OrStop<()> {
     let mut input = pick(calls.task.before, &["PendingWindowInDays"]);
     input.insert("KeyId".into(), json!(id));
+    // The delete has succeeded if the key is gone, or if its deletion is scheduled already.
     match calls.call_or_refusal(Kms.idempotent("ScheduleKeyDeletion"), Value::Object(input))? {
         Err(refusal)
             if refusal.code == "NotFoundException" || refusal.message.contains("pending deletion") =>

@@ -137,6 +137,13 @@ pub struct ProxyOutput {
 }
 
 /// The content of a proxy stack. If it is empty, there is no stack.
+///
+/// Both exports and imports are outputs in its template:
+///
+/// ```text
+/// "QueueArn":       { "Value": "arn:aws:sqs:…", "Export": { "Name": "JobsQueue" } }
+/// "Import{digest}": { "Value": { "Fn::ImportValue": "VpcId" } }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proxy {
     /// The outputs by their names.
@@ -163,7 +170,8 @@ pub fn is_proxy(template: &Value) -> bool {
         && resources.all(|(id, resource)| id == PLACEHOLDER_RESOURCE_ID || is_unadopted(resource))
 }
 
-/// Returns the exports that the proxy stack may have, from the records of a stack and of its nested stacks.
+/// Returns the exports that the proxy stack may have, from the records of a stack and of its nested stacks. They
+/// include the exports that a run is withdrawing. Callers ask CloudFormation for the importers of these names.
 pub fn exports_of<'r>(records: impl Iterator<Item = &'r Record> + Clone) -> Vec<ExportName> {
     let has_exports = records.clone().any(|record| record.proxy().exports);
     if !has_exports {
@@ -216,7 +224,8 @@ impl Proxy {
         template
     }
 
-    /// Returns the template of the proxy stack, extended by the resources and the metadata of the template `other`.
+    /// Returns the template of the proxy stack, extended by the resources and the metadata of the template `other`. A
+    /// release uses it to import the app's resources into the proxy stack, which keeps its exports meanwhile.
     pub fn template_with(&self, prefix: &str, other: &Value) -> Value {
         let mut template = self.template(prefix);
         for section in ["Metadata", "Resources"] {
@@ -255,7 +264,9 @@ impl Proxy {
     #[must_use]
     pub fn without(&self, exports: &[ExportName]) -> Self {
         let mut next = self.clone();
-        next.outputs.retain(|_, output| output.export.as_ref().is_none_or(|name| !exports.contains(name)));
+        let has_listed_export =
+            |output: &ProxyOutput| output.export.as_ref().is_some_and(|name| exports.contains(name));
+        next.outputs.retain(|_, output| !has_listed_export(output));
         next
     }
 

@@ -44,8 +44,11 @@ impl Pattern {
         text.strip_suffix(self.suffix()).is_some_and(|rest| self.start_of_last_gap(rest).is_some())
     }
 
-    /// Returns the shortest parts of a text that match. Returns none if the pattern begins or ends with a gap, because the bounds
-    /// of a match are then unknown.
+    /// Returns the shortest parts of a text that match. For example, `user:***@host` finds `user:abc@host` in
+    /// `ftp://user:abc@host/a`.
+    ///
+    /// Returns none if the pattern begins or ends with a gap, because the bounds of a match are then unknown. A pattern
+    /// without a gap finds nothing either.
     pub fn find_in<'t>(&self, text: &'t str) -> Vec<&'t str> {
         if self.prefix().is_empty() || self.suffix().is_empty() {
             return Vec::new();
@@ -65,7 +68,8 @@ impl Pattern {
         text.get(..gap_start + gap_length + self.suffix().len())
     }
 
-    /// Matches the pattern up to its last gap against the start of a text, and returns the position at which that gap begins.
+    /// Matches the pattern up to its last gap against the start of a text, and returns the position at which that gap
+    /// begins. Returns `None` if the text does not match, or if the pattern has no gap.
     fn start_of_last_gap(&self, text: &str) -> Option<usize> {
         let mut rest = text.strip_prefix(self.prefix())?;
         for part in self.parts.get(1..self.gap_count())? {

@@ -130,7 +130,7 @@ impl Rollback<'_> {
     }
 
     /// Whether a new resource has taken an API stage from an earlier resource, or overwritten an attachment such as a
-    /// bucket policy.
+    /// bucket policy. An imported resource does not count, because its rollback only takes it off the record.
     fn overrides_earlier(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let is_imported = self.plan.step(address).is_ok_and(|step| step.operation == Operation::Adopt);
         !is_imported
@@ -280,6 +280,8 @@ impl Rollback<'_> {
             }
             // `recreate` creates the old resource again if it was deleted to make room.
             None if is_old_gone => RecordedResource::live(address, replacement).changes_to_remove(),
+            // The old resource neither waits for a delete nor has had to make room, so it goes back on record as it
+            // was.
             None => vec![put(address, before.clone())],
         };
 
@@ -377,7 +379,8 @@ impl Rollback<'_> {
         Ok(StepEnd::Did(Work::Restore))
     }
 
-    /// Updates a resource to what its state said before the run.
+    /// Updates a resource to what its state said before the run. There is nothing to update if the resource is not on
+    /// record, or if it was doubtful and turns out to be gone or to belong to somebody else.
     async fn restore(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
         let Some(current) = self.engine.resource(address) else { return Ok(StepEnd::Unchanged) };
         let before = &with_current_generator(before, &current);

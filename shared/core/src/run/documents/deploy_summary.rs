@@ -56,6 +56,7 @@ pub struct LoggedStack {
     pub place: StackOfLevel,
     /// The app that owns the stack.
     pub app: Option<String>,
+    /// The folder of the stack's CDK stage in the assembly. It is empty outside of stages.
     pub stage: String,
     /// Whether the stack is in the run only because another one needs it.
     pub is_dependency: bool,
@@ -91,7 +92,8 @@ impl LoggedStack {
 }
 
 impl DeploySummary {
-    /// Returns the summary of a deploy that has changed nothing. Only its stacks matter.
+    /// Returns the summary of a deploy that has changed nothing. It is logged so that a later rollback does not go back
+    /// past this version of the app. Only its stacks matter.
     pub fn unchanged(config: &RunConfig) -> Self {
         let mut summary = Self::default();
 
@@ -180,7 +182,7 @@ impl DeploySummary {
     }
 
     /// Maps each stack to its `depended_on`: the stacks on which it depended before the run only by `addDependency`.
-    /// `order` has the dependencies of the run itself.
+    /// `all_dependencies` returns the dependencies of the run itself.
     pub fn earlier_order_only_dependencies(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         self.stacks.iter().map(|stack| (stack.key(), stack.depended_on.clone())).collect()
     }

@@ -20,6 +20,7 @@ pub fn moves_back_before_destroy(stacks: &[(&RecordKey, &Record)], retained: &Re
     for (old_key, old_record) in stacks {
         for (departure, new_location) in old_record.departures() {
             let new_key = RecordKey::new(new_location.stack.clone(), old_key.region.clone());
+            // A move is reversed only if its new stack is destroyed too.
             let Some((_, new_record)) = stacks.iter().find(|(key, _)| **key == new_key) else { continue };
             let old_location = ResourceLocation {
                 stack: old_key.stack.clone(),
@@ -31,6 +32,7 @@ pub fn moves_back_before_destroy(stacks: &[(&RecordKey, &Record)], retained: &Re
 
             // A retained resource stays in AWS, so it does not matter which stack has it.
             let is_retained = retained.all || retained.listed.iter().any(|id| is_name_of(id, &new_location));
+            // A move back displaces nothing, so it needs a free logical id in the old stack.
             let is_old_id_in_use = old_record.view(&old_location.logical_id).is_some();
             if is_retained || is_old_id_in_use || has_move_of(&moves, old_key, &departure) {
                 continue;

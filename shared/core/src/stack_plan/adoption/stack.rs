@@ -134,7 +134,8 @@ pub fn check_adoption(
     Error::all(errors)
 }
 
-/// Whether the template has a resource, but its condition leaves it out.
+/// Whether the template has a resource, but its condition leaves it out. A resource that cdkd always passes over, such
+/// as the metadata of CDK, is not wanted either, but does not count.
 fn has_false_condition(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
     let Some((_, resource)) = tree.resource(address) else { return false };
     !is_passed_over(resource) && !is_wanted_in(tree, address)

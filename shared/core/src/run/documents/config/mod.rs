@@ -126,8 +126,8 @@ pub struct DestroyTask {
 pub struct StackOfLevel {
     pub stack: StackName,
     pub region: Region,
-    /// The ids of the stacks that are deployed before this one and destroyed after it. Indirect dependencies are
-    /// omitted.
+    /// The ids (`name/region`) of the stacks that are deployed before this one and destroyed after it. Indirect
+    /// dependencies are omitted.
     pub needs: Vec<String>,
 }
 
@@ -176,6 +176,7 @@ pub struct StackConfig {
     pub expected_revision: Option<String>,
     /// In a rollback, the resources to which the stack goes back.
     pub rollback_resources: Option<RollbackResources>,
+    /// The named app and the stage that own the stack after the deploy. The state record keeps them.
     pub app: Option<AppMembership>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
@@ -189,13 +190,15 @@ pub struct StackConfig {
     pub expiry: Option<ExpiryRequest>,
 }
 
-/// The ARNs of a stack of CloudFormation and of its nested stacks, parents first.
+/// The ARNs of a stack of CloudFormation and of its nested stacks, parents first. This is not part of `run.json`: in an
+/// adoption, `read-assembly` returns it, and the state machine passes it to `adopt`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StackTreeIds {
     pub region: Region,
     pub ids: Vec<String>,
-    /// The time of the last update in CloudFormation, as read by this run. It is `None` if cdkd has a record already.
+    /// The time of the last update in CloudFormation, as read by this run. `adopt` refuses a stack that somebody has
+    /// updated since. It is `None` if an interrupted adoption has written the state record already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_update: Option<Timestamp>,
     /// The outputs that other stacks use. If there are any, the root stack is not deleted, but becomes a proxy stack:
