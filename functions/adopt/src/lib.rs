@@ -82,7 +82,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 
 /// Fails with a list of everything that prevents the adoption.
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {
-    // The survey is what the run has found out about the stacks before it changes anything.
+    // The survey, which `resolve` has written, is what the run has found out about the stacks before it changes
+    // anything.
     let survey = invocation.runs.documents(&run).read::<Survey>().await?;
     let mut obstacles: Vec<Error> = survey.obstacles.iter().map(Cause::to_error).collect();
     // `survey.texts` are the app's strings with non-ASCII characters, which CloudFormation does not return correctly.
@@ -214,6 +215,7 @@ async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[Stac
         }
     }
 
+    // All stacks of an adoption are in one region, so the first gives the region for the hint.
     let Some(first_stack) = stacks.first() else { return error };
     if unfinished_names.is_empty() {
         return error;

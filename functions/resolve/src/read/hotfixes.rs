@@ -35,6 +35,7 @@ impl Reader {
     /// Reads the resources that the plan updates, and finds their hotfixes. `which_updates` says which updates to look at.
     pub(super) async fn hotfixes(&self, plan: &RunPlan<'_>, which_updates: UpdateReads) -> FoundHotfixes {
         let mut updates = Vec::new();
+        // Each stack with an update gets a filter that hides possible secrets in the values that the plan shows.
         let mut secrets_by_stack = BTreeMap::new();
         for deployment in plan.deployments() {
             let key = deployment.stack.key();
@@ -92,6 +93,7 @@ impl Reader {
             account: &self.invocation.settings.account,
             region,
         };
+        // This is set only for an EventBridge Scheduler schedule in a group that Cloud Control does not look at.
         let schedule = Schedule::from_state(update.state);
         let read_once = || live.read_at_rate(&self.invocation, rates, &update.resource, schedule.as_ref());
 

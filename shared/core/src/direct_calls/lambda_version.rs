@@ -39,19 +39,19 @@ const UNCHANGED_PREFIX_OF_CDKD: &str = "the function has not changed since its v
 const UNCHANGED_PREFIX_OF_CLOUD_CONTROL: &str = "A version for this Lambda function exists ( ";
 
 /// Returns the version number in the error for an unchanged function, such as 7 for "the function has not changed since
-/// its version 7". `refusal` is the message. Returns `None` for any other error.
-pub(crate) fn version_in_unchanged_error(refusal: &str) -> Option<u64> {
+/// its version 7". Returns `None` for any other error.
+pub(crate) fn version_in_unchanged_error(message: &str) -> Option<u64> {
     [UNCHANGED_PREFIX_OF_CDKD, UNCHANGED_PREFIX_OF_CLOUD_CONTROL].into_iter().find_map(|prefix| {
-        let (_, rest) = refusal.split_once(prefix)?;
+        let (_, rest) = message.split_once(prefix)?;
         rest.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
     })
 }
 
 /// Whether the error for an unchanged function names another version than `arn` does. For example, the message names
 /// version 7, and `arn` ends with `:6`.
-pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
-    match (version_in_unchanged_error(refusal), number_of(arn)) {
-        (Some(number_in_refusal), Some(number_in_arn)) => number_in_refusal != number_in_arn,
+pub(crate) fn names_other_version(message: &str, arn: &str) -> bool {
+    match (version_in_unchanged_error(message), number_of(arn)) {
+        (Some(number_in_message), Some(number_in_arn)) => number_in_message != number_in_arn,
         _ => false,
     }
 }

@@ -3,6 +3,9 @@
 //! Each response of AWS is searched for secrets before it is stored. Searching for all secrets of the stack would also
 //! mask values that only happen to contain one. So the search in a resource's model is limited to the secrets that were
 //! sent to that resource.
+//!
+//! An `Address` names a physical resource for a provider. It may have the recorded `state`, and the `call` that is
+//! changing the resource, whose secrets the record does not have yet.
 
 use super::Address;
 use crate::name::{Account, RecordKey, ResourceType};
@@ -18,6 +21,7 @@ impl Address<'_> {
     /// that of its stack.
     pub fn secret_flow(self, account: &Account, key: &RecordKey, record: &Record) -> SecretFlow {
         let states = self.contributing_states(record);
+        // After a failed update, AWS may have either the recorded properties or those that the update has sent.
         let mut sent: Vec<Node> =
             states.iter().flat_map(|state| [state.parsed_properties(), state.last_sent()]).collect();
         if let Some(call) = self.call

@@ -323,6 +323,7 @@ impl<'s> Search<'s> {
         let any_value = [Provenance::unknown(no_digest)];
         for (imported_name, source) in stack.imports(self.producer.region.as_str()) {
             let exporters = self.possible_exporters(imported_name, source);
+            // `holds` has one provenance for each value of the export that the consumer may still use.
             let imported_values = stack.reads.holds.get(imported_name).map_or(&any_value[..], Vec::as_slice);
 
             for imported_value in imported_values {
@@ -405,6 +406,7 @@ impl<'s> Search<'s> {
         }
 
         for export in stack.export_names() {
+            // An export that is only remembered has no current value, so nobody can begin to import it.
             let Some(value) = stack.current_value(export) else { continue };
             if let Some(resource) = self.deleted_in_value(stack, export, value) {
                 dependents.push(resource.into_dependent(stack.key, export, How::Exports));
@@ -470,6 +472,7 @@ impl DependentStack {
     /// Returns the stacks from the producer to the dependent stack.
     fn path_from(&self, producer: &RecordKey) -> Vec<String> {
         let mut stacks: Vec<String> = self.chain.iter().rev().cloned().collect();
+        // The chain may begin with the producer or one of its nested stacks. Otherwise the producer is put in front.
         let starts_at_producer = stacks.first().is_some_and(|first| {
             let (root, _) = StackPath::split_stack_name(first);
             root == producer.stack.as_str()

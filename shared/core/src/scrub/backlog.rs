@@ -75,7 +75,8 @@ impl<'u> Division<'u> {
         rest.get(..length).unwrap_or_default()
     }
 
-    /// Returns how many bytes of objects the examination holds at most.
+    /// Estimates how many bytes of objects the examination holds at once: the recent objects and one slice. A single
+    /// object above the limit of a slice can exceed this. The scrub reserves memory by it.
     pub fn bytes_at_once(&self) -> u64 {
         let bytes = |objects: &[&StoredObject]| objects.iter().map(|object| object.size).sum::<u64>();
 

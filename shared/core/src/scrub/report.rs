@@ -4,6 +4,9 @@
 //! A `Finding` is one match in one S3 object. [`Findings`] collects the matches in the objects of one stack or run, and
 //! groups them by secret, each as a `FoundSecret`. [`Examined`] is the stored result for that stack or run, and
 //! [`Report`] sums up all of them.
+//!
+//! A match *by chance* is an ordinary value that happens to equal a secret, such as a port that is also a field of the
+//! secret. It is no leak, and stays in place.
 
 mod text;
 
@@ -132,7 +135,8 @@ pub struct Examined {
     /// judge the same objects again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_app: bool,
-    /// The dynamic references whose values occur in the objects, but were judged to be ordinary settings.
+    /// The dynamic references whose values match only by chance, and so count as ordinary settings. `StackVerdicts`
+    /// collects them, so that later examinations can judge these values in the same way.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub settings: BTreeSet<String>,
     /// Why the stack was not examined.
@@ -362,7 +366,7 @@ impl Report {
         all
     }
 
-    /// Returns the number of stacks with an outcome.
+    /// Returns the number of examined stacks with an outcome. Runs are not counted, although `outcome` covers them too.
     pub fn count(&self, outcome: Outcome) -> usize {
         let stacks = self.examined.iter().filter(|examined| matches!(examined.owner, Owner::Stack(_)));
         stacks.filter(|examined| examined.outcome == outcome).count()

@@ -91,14 +91,15 @@ const FORCED: &str = "--recreate";
 #[strum(serialize_all = "camelCase")]
 pub enum Operation {
     Create,
-    /// CloudFormation has created the resource, and cdkd takes it over as it is.
+    /// The resource exists already, and cdkd takes it over: from CloudFormation in an adoption, or by an import.
     Adopt,
     Update,
     /// Create the new resource now, and delete the old one in the clean-up.
     Replace,
     /// No change is known, but something that the resource refers to may change.
     Check,
-    /// Only the record changes: its dependencies or policies.
+    /// Only the record changes. In the apply, the dependencies or policies of the resource change. In the clean-up, a
+    /// pending delete leaves the record, because its resource is in use again or has moved to another stack.
     Note,
     Delete,
     /// The resource leaves the record but stays in AWS.
@@ -232,9 +233,9 @@ pub struct Plan {
     pub parameters: BoundParameters,
     /// The `AWS::StackId` of each nested stack, by its path.
     pub nested: IndexMap<StackPath, String>,
-    /// The steps that create, update, replace, check or note a resource. Dependencies come first.
+    /// The steps that create, adopt, update, replace, check or note a resource. Dependencies come first.
     pub applies: Vec<Step>,
-    /// The steps that delete or retain a resource. Dependents come first.
+    /// The steps that delete or retain a resource, or only drop a pending delete (`Note`). Dependents come first.
     pub deletes: Vec<Step>,
     /// The number of resources that stay as they are.
     pub unchanged: usize,
@@ -308,10 +309,10 @@ impl Plan {
     }
 
     /// Returns the step with an id.
-    pub fn step(&self, address: &ResourceAddress) -> Result<&Step> {
+    pub fn step(&self, id: &ResourceAddress) -> Result<&Step> {
         self.steps()
-            .find(|step| step.id == address)
-            .ok_or_else(|| Error::new(Code::InternalError, format!("the plan has no step `{address}`")))
+            .find(|step| step.id == id)
+            .ok_or_else(|| Error::new(Code::InternalError, format!("the plan has no step `{id}`")))
     }
 
     /// Counts what the steps are to do.
@@ -321,6 +322,7 @@ impl Plan {
 
     /// Returns the number of resources that neither have a step nor move.
     pub fn unchanged_in_place(&self) -> usize {
+        // `unchanged` includes the resources that move without changing.
         let only_move =
             self.moved_resources.iter().filter(|id| self.applies.iter().all(|step| step.id != **id));
         self.unchanged.saturating_sub(only_move.count())

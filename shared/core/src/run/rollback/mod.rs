@@ -67,8 +67,8 @@ pub struct StackToRestore {
 /// Returns a notice if one of the runs to roll back has deleted a resource with data.
 pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r StackToRestore>) -> Option<String> {
     let entries = stacks.into_iter().flat_map(|stack| &stack.entries_to_undo);
-    let mut live_entries = entries.filter(|(_, stored)| !stored.is_rolled_back);
-    let has_lost_data = live_entries.any(|(_, stored)| has_deleted_data(stored));
+    let mut entries_still_in_effect = entries.filter(|(_, stored)| !stored.is_rolled_back);
+    let has_lost_data = entries_still_in_effect.any(|(_, stored)| has_deleted_data(stored));
     has_lost_data.then(|| {
         "resources that later deploys have deleted are recreated, but their data is not restored; \
          restore it from your backups"
@@ -125,12 +125,12 @@ impl RollbackPoint {
         // This entry stays unless the point is before the run.
         let is_kept =
             |entry: &EntryKey| if self.is_run_of(entry) { !self.is_before } else { entry.time() <= self.at };
-        let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(is_kept));
+        let (kept, to_undo) = history.entries.split_at(history.entries.partition_point(is_kept));
 
         // Old entries may have been trimmed. The history is known to be long enough if it has an entry that stays, or
         // the entry of the target run.
         let begins_after_point =
-            kept.is_empty() && rolled_back.first().is_some_and(|first| !self.is_run_of(first));
+            kept.is_empty() && to_undo.first().is_some_and(|first| !self.is_run_of(first));
         if history.is_trimmed && begins_after_point {
             return Err(refusal(format!(
                 "the history of {key} no longer reaches back to the deploy `{}`",
@@ -141,7 +141,7 @@ impl RollbackPoint {
                  installation sets how many deploys are kept",
             ));
         }
-        Ok(rolled_back)
+        Ok(to_undo)
     }
 
     /// Whether a run has changed a stack since this point, or its history is too short to tell.

@@ -96,11 +96,10 @@ pub(crate) fn deletes_except(
         // another stack.
         let is_pending_delete = id != address;
         let has_moved_away = is_pending_delete && state.destination().is_some();
-        let belongs_to_other_stack = has_moved_away && !must_stay;
 
-        let operation = if leaving.in_use_again.contains(id) || belongs_to_other_stack {
+        let operation = if leaving.in_use_again.contains(id) || (has_moved_away && !must_stay) {
             // The stack uses the resource again, or another stack has it now. So it only leaves the list of pending
-            // deletes.
+            // deletes. A moved resource that must stay gets `Retain` below, which does not delete it either.
             Operation::Note
         } else if must_stay || !is_deleted_by_policy(state) {
             Operation::Retain

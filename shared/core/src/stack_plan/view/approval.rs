@@ -89,7 +89,9 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
     Vec::from_iter(concerns)
 }
 
-/// Returns the first reason to stop a run that has no saved plan, so that `cdkdctl` can ask the user.
+/// Returns the first reason to stop a run that has no saved plan, so that `cdkdctl` can ask the user. Besides the
+/// `concerns`, the reasons are resources that could be moved, and a plan that AWS will probably refuse
+/// (`predicts_refusal`).
 pub(crate) fn first_question(
     plans: &[StackView],
     approval: Approval,

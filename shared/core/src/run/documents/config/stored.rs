@@ -3,6 +3,13 @@
 //! The layout cannot change, because runs of earlier versions of cdkd and the digests in saved plans depend on it.
 //! Serde converts through the types of this file, so the types that the code uses are free to have other names and
 //! groups.
+//!
+//! The options are at the top level of a task, and `review` and `tenure` group other fields:
+//!
+//! ```text
+//! { "rollback": true, …, "review": { "requireApproval": …, "moves": … },
+//!   "stacks": [{ "stack": "Api", …, "tenure": { "app": …, "expiry": … } }] }
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,6 +153,7 @@ impl From<DeployTask> for StoredTask {
             moves: requests.moves,
             approved: match guards.approved {
                 Some(ApprovedPlan::Deploy(bases)) => Some(bases),
+                // Only the guards of a destroy have `Destroy`, and they are built from its conditions.
                 Some(ApprovedPlan::Destroy(_)) | None => None,
             },
             to_save,
@@ -170,6 +178,7 @@ fn serialize_options<S: serde::Serializer>(
         "rollback": rollback, "fail": fail, "cfnFallback": cfn_fallback, "onExportChange": on_export_change, "wait": wait,
         "serviceCalls": service_calls, "lockWaitSeconds": lock_timeout.lock_wait_seconds, "supersede": lock_timeout.supersede,
     });
+    // `fields` has what earlier versions require. The serialized options add all others that are not defaults.
     if let Value::Object(set_options) = serde_json::json!(options) {
         for (name, value) in set_options {
             fields[name] = value;
