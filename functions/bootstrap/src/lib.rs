@@ -125,6 +125,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     }
     let state_bucket_outcome = state_bucket.ensure(payload.force).await?;
     let bucket_settings = state_bucket.describe().await?.unwrap_or_default();
+    // Both branches below fill in `message`.
     let mut response = json!({
         "message": "",
         "stateBucket": invocation.settings.state_bucket,
@@ -179,6 +180,7 @@ async fn create_asset_storage(
         repository.enable_blob_mounting().await?;
     }
 
+    // Each region except that of the installation also gets a bucket for the responses of custom resource handlers.
     if let Some(name) = invocation.settings.responses_bucket(region) {
         match Bucket::for_responses(invocation, &name, region).ensure(payload.force).await {
             // Another account may own a bucket of this name, which must not block the region. Custom resource handlers

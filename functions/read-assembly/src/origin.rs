@@ -58,11 +58,13 @@ pub(crate) async fn read<'i>(
         AssemblySource::CloudFormation => {
             return read_adopted_stacks(invocation, run, input, default_region).await;
         }
+        // The run is a redeploy.
         AssemblySource::Records => {
             let (deployed_templates, members) =
                 redeploy::read_stacks(invocation, input, &default_region).await?;
             Origin { members, ..Origin::new(Templates::Deployed(deployed_templates), default_region) }
         }
+        // The run is a rollback.
         AssemblySource::History(rollback_to) => {
             // After an alarm, a deploy rolls itself back, and starts a run that only reports how that has ended.
             if let Some(notice) = rollback::report_of_alarm_rollback(invocation, run).await? {

@@ -34,13 +34,14 @@ pub(crate) async fn find_matches(
         return Ok(Matches::default());
     }
 
-    // The first search does without the current documents. Its result stands if it finds no leak (`is_empty`), which is
-    // the usual case. The exception is a seeming chance match while another tool has written one of the records (a
-    // *foreign* one), because that may be a leak after all.
+    // The first search does without the current documents. It usually finds no leak, and its result then stands.
     let matches = search(bodies, prefix, region, knowledge)?;
-    let may_have_leaked =
+    let has_leak = !matches.findings.is_empty();
+    // A *foreign* record is one that another tool has written. With such a record, a seeming match by chance may be a
+    // leak after all.
+    let has_doubtful_match =
         matches.findings.has_matches_by_chance() && knowledge.evidence.has_foreign_records();
-    if matches.findings.is_empty() && !may_have_leaked {
+    if !has_leak && !has_doubtful_match {
         return Ok(matches);
     }
 
@@ -63,6 +64,7 @@ fn search(bodies: &[Body], prefix: &str, region: &Region, knowledge: &mut Knowle
             continue;
         }
         knowledge.evidence.add_version(&kind, body);
+        // Each known plaintext has a number. A secret was rotated since if only its older values have matched.
         matches.findings.add(object, &found, region.as_str(), |number| knowledge.secrets.is_newest(number));
         if found.iter().any(Finding::is_certain) {
             matches.with_secrets.push(object.clone());

@@ -125,6 +125,7 @@ impl CloudFormation {
         let response = request.template_stage(TemplateStage::Processed).send().await;
         let text = match response.map_err(|error| Failure::from_sdk(&error)) {
             Ok(response) => response.template_body.unwrap_or_default(),
+            // The stack no longer exists, so it reads nothing.
             Err(failure) if is_missing(&failure) => return Ok(Vec::new()),
             Err(failure) => return Err(failure.code),
         };
@@ -136,7 +137,7 @@ impl CloudFormation {
         let reader = ForeignStack {
             account: &self.settings.account,
             key: key.map_err(|error| error.message().to_owned())?,
-            // The error of the parser may quote the template.
+            // The error of the parser is dropped, because it may quote the template.
             template: parse_template(text).map_err(|_| "cdkd cannot parse it")?,
             parameters: stack.parameters().iter().filter_map(visible_parameter).collect(),
         };

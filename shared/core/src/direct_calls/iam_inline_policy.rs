@@ -68,6 +68,7 @@ const GROUP: PrincipalKind = PrincipalKind {
     delete: "DeleteGroupPolicy",
 };
 
+/// Returns the identifier of the policy if the principal already has one of that name.
 fn find(calls: &mut Calls<'_>, policy: &Value, kind: &PrincipalKind) -> OrStop<Option<String>> {
     let name = text(policy, "PolicyName");
     let principal = text(policy, kind.name_parameter);
@@ -84,28 +85,28 @@ fn create(calls: &mut Calls<'_>, policy: &Value, kind: &PrincipalKind) -> OrStop
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>, kind: &PrincipalKind) -> OrStop<()> {
-    let (policy, principal) = policy_and_principal(change.identifier)?;
-    put(calls, kind, principal, policy, &change.desired["PolicyDocument"])
+    let (policy_name, principal) = policy_and_principal(change.identifier)?;
+    put(calls, kind, principal, policy_name, &change.desired["PolicyDocument"])
 }
 
 fn put(
     calls: &mut Calls<'_>,
     kind: &PrincipalKind,
     principal: &str,
-    policy: &str,
+    policy_name: &str,
     content: &Value,
 ) -> OrStop<()> {
-    let input = json!({ kind.name_parameter: principal, "PolicyName": policy, "PolicyDocument": document_as_text(content) });
+    let input = json!({ kind.name_parameter: principal, "PolicyName": policy_name, "PolicyDocument": document_as_text(content) });
     calls.call(Iam.idempotent(kind.put), input).map(drop)
 }
 
 fn delete(calls: &mut Calls<'_>, identifier: &str, kind: &PrincipalKind) -> OrStop<()> {
-    let (policy, principal) = policy_and_principal(identifier)?;
-    let input = json!({ kind.name_parameter: principal, "PolicyName": policy });
+    let (policy_name, principal) = policy_and_principal(identifier)?;
+    let input = json!({ kind.name_parameter: principal, "PolicyName": policy_name });
     calls.call_tolerating(Iam.idempotent(kind.delete), input, &["NoSuchEntity"])
 }
 
-/// Returns the names of the policy and of its principal.
+/// Splits a Cloud Control identifier, such as `MyPolicy|MyRole`, into the names of the policy and of its principal.
 fn policy_and_principal(identifier: &str) -> OrStop<(&str, &str)> {
     identifier.split_once('|').ok_or(Stop::ByCloudControl)
 }

@@ -38,7 +38,8 @@ use crate::template::{StackTree, exported_resources};
 /// deletes network interfaces within 20 minutes (AWS knowledge center, "How do I delete a VPC that is attached to a Lambda function").
 const DELETE_RETRY_TIMEOUT: Duration = Duration::from_mins(45);
 
-/// How the work of an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
+/// How the work of an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known. The
+/// state machine skips the clean-up of a stack without deletes.
 #[derive(Debug)]
 pub enum Worked {
     /// Work remains, and the next invocation has to continue it.
@@ -186,6 +187,7 @@ impl Engine<'_> {
             AfterFailure::Raise => Err(error),
             AfterFailure::RollBack => self.roll_back_or_wait(plan, options, error).await,
             AfterFailure::Fail => {
+                // Even without a rollback, a resource is deleted if it was recorded early and its create has failed.
                 let unfinished = unfinished_resources(&self.record());
                 for logical_id in unfinished {
                     self.discard_unfinished(&logical_id).await?;
@@ -213,6 +215,7 @@ impl Engine<'_> {
             });
         }
         if has_early_consumers {
+            // After any other failure, nothing is rolled back yet. The journal keeps the decision for later.
             self.record_rollback_decision(options, &error).await?;
             return Ok(Worked::AwaitsConsumers(error));
         }
@@ -249,12 +252,14 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         let is_resumed = options.cause_of_rollback().is_some();
         self.record_rollback_decision(options, &error).await?;
+        // After a cancellation, the calls that were made before it are given up at their next poll.
         if let Some(noticed_at) = cancellation::time_of(&error) {
             self.give_up_calls_made_until(noticed_at);
         }
 
-        // The run may have changed only the stored form of masked values (see `masked`). The rollback needs the forms
-        // that it can send, and puts the earlier ones back at its end.
+        // The run may have *respelled* a value, that is, changed only its stored form, as from `***` to a dynamic
+        // reference (see `masked`). The rollback cannot send a mask, so it works with the reference. At its end,
+        // `restore_stored_forms` puts the earlier form back.
         Box::pin(self.restore_plain_texts(plan)).await?;
         let respelled_plan = self.with_respelled_values(plan);
         let rollback = Rollback::new(self, &respelled_plan, options.rollback_resources, extent);

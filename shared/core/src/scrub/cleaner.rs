@@ -28,7 +28,7 @@ pub struct Finding {
     pub secret: Secret,
     /// Which plaintexts matched, as indexes into the list of secret values that the caller gave to the [`Redactor`]. The report
     /// uses them to tell a current value from a rotated one. The list is empty if no known value was matched, as when only the
-    /// template shows that the text is a secret.
+    /// template shows that the text is a secret. The redactor calls these indexes `numbers`.
     pub plaintext_indexes: Vec<usize>,
     /// The location in the document, such as `resources.Db.properties.Password`, without plaintexts.
     pub location: String,
@@ -434,7 +434,8 @@ impl<'c> Cleaner<'c> {
         parts
     }
 
-    /// Puts a text together again, with the reference of each secret in the place of its part.
+    /// Puts a text together again, with the reference of each secret in the place of its part. Unlike in
+    /// `replace_by_value`, no obstacle applies to these secrets. The parts between them are searched by value.
     fn replace_by_position(&mut self, parts: Vec<Part<'_>>, field: Field<'_>) -> Text {
         let mut out = Text::default();
         for part in parts {
@@ -473,6 +474,7 @@ impl<'c> Cleaner<'c> {
             let obstacle = obstacle_from_evidence.or(is_create_only.then_some(Obstacle::CreateOnly));
             self.add_finding(&secret, found.numbers, obstacle);
             if obstacle.is_some() {
+                // The plaintext stays: `copied_until` does not advance, so it is copied with the text around it.
                 continue;
             }
 
@@ -486,7 +488,7 @@ impl<'c> Cleaner<'c> {
         out.push(Piece::Plain(text.get(copied_until..).unwrap_or_default().to_owned()));
     }
 
-    /// Returns the secret to which a plaintext belongs. A match has no `secret` if the plaintexts of several secrets
+    /// Returns the secret to which a match belongs. `found.secret` is `None` if the plaintexts of several secrets
     /// are equal or overlap. The first of these secrets is then returned. If the template refers to another of them,
     /// the next deploy of the stack corrects the record.
     fn secret_of(&self, found: &Found<'_>) -> Option<Secret> {

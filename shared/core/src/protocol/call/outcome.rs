@@ -36,6 +36,7 @@ pub fn changes_of_success(
         new_state = Some(state.clone());
     }
 
+    // `part` is empty if the call was for the whole resource, and not for one of the parts into which cdkd splits it.
     if let Some(new_state) = new_state
         && intent.part.is_empty()
     {
@@ -174,8 +175,9 @@ pub(crate) fn tainted_resource(
 /// - The provider is Cloud Control, which also reports the id of an existing resource with the same name.
 /// - A direct call has found an existing resource, and could not tell whose it is (`UNKNOWN_OWNER`).
 fn reports_only_own_ids(intent: &Intent, code: &str) -> bool {
-    code != crate::direct_calls::UNKNOWN_OWNER
-        && !intent.provider.is_some_and(ProviderKind::refuses_duplicates)
+    let may_name_existing_resource = intent.provider.is_some_and(ProviderKind::refuses_duplicates);
+    let is_owner_unknown = code == crate::direct_calls::UNKNOWN_OWNER;
+    !may_name_existing_resource && !is_owner_unknown
 }
 
 /// Whether the resource has a name that was unused before the call, or an id that AWS has generated, such as
@@ -208,8 +210,8 @@ pub(super) fn change_of_unanswered_create(intent: &Intent, code: &str) -> Option
 /// Returns the changes that record that an update has failed, and may have changed some properties. Without this
 /// record, a rollback or a later deploy would not reset these properties.
 ///
-/// Returns no changes for a create, a delete, or the update of a part. Nor does it if the resource has a CloudFormation
-/// stack of its own, and that stack has rolled the update back.
+/// The result is empty for a create, a delete, or the update of a part. It is also empty if the resource has a
+/// CloudFormation stack of its own, and that stack has rolled the update back.
 pub(crate) fn changes_of_failed_update(intent: &Intent, code: &str) -> Vec<Change> {
     let is_rolled_back = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
     let updates_whole_resource = intent.operation == Operation::Update && intent.part.is_empty();

@@ -43,14 +43,14 @@ struct RemovedResource<'m> {
     state: &'m ResourceState,
 }
 
-/// A resource that the templates have and the record does not, with its stack.
+/// A `Newcomer` together with its stack. It is the counterpart of a `RemovedResource`.
 #[derive(Clone, Copy)]
 struct AddedResource<'m> {
     target: &'m MovingStack,
     newcomer: &'m Newcomer,
 }
 
-/// A resource that a deploy would create.
+/// A resource that a deploy would create, because the templates have it and the record does not.
 #[derive(Clone, Debug)]
 pub struct Newcomer {
     key: RecordKey,
@@ -112,7 +112,9 @@ enum Likeness {
     SameNestedId,
     /// Both are equal, and have the same logical id.
     SameId,
+    /// This is like `SameNestedId`, but the tags differ.
     SameNestedIdButForTags,
+    /// This is like `SameId`, but the tags differ.
     SameIdButForTags,
     /// Both are equal, but have different logical ids.
     Equal,
@@ -230,6 +232,7 @@ impl Mover {
         let mut newcomers = Vec::new();
         for address in moving_stack.template_types.keys() {
             let Some(type_name) = moving_stack.type_to_create(address) else { continue };
+            // The input names an existing resource for this address, so the deploy creates none.
             let is_imported = stack.existing.contains_key(address);
             if is_imported || !removed_types.contains(type_name) {
                 continue;
@@ -309,8 +312,9 @@ impl Mover {
         match capture.freshness(state, &target.record, &plan.applies) {
             Some(Freshness::Current) => true,
             // Only the deploy will tell whether the source, such as the function of a version, changes. If it does, the
-            // deploy replaces the snapshot, which a former stack would not expect. So the snapshot moves only if its
-            // old id is on record in the target stack, as it is for a rename within one stack.
+            // deploy replaces the snapshot, which the stack that the snapshot has left would not expect. So the
+            // snapshot moves only if its new logical id ends with a hash, and its old id is on record in the target
+            // stack, as it is for a rename within one stack.
             Some(Freshness::Doubtful(_)) => {
                 let is_old_id_in_target = target.record.view(id).is_some();
                 has_hashed_id(&newcomer.id, state.type_name()) && is_old_id_in_target
@@ -338,8 +342,8 @@ impl Mover {
         }
 
         let is_in_same_stage = source.stage.is_some() && source.stage == target.stage;
-        let is_target_new_name = source.renamed_to.as_ref() == Some(&target.key.stack);
-        if is_target_new_name || (self.is_auto && is_in_same_stage) {
+        let is_source_renamed_to_target = source.renamed_to.as_ref() == Some(&target.key.stack);
+        if is_source_renamed_to_target || (self.is_auto && is_in_same_stage) {
             return true;
         }
 
@@ -581,6 +585,7 @@ fn likeness_of_properties(
     if differs_only_in_tags && has_same_nested_id {
         return Some(Likeness::SameNestedIdButForTags);
     }
+    // Companions of the same resource are alike whatever else differs.
     if companion(type_name).is_some_and(|companion| companion.has_same_target(before, &newcomer.desired)) {
         return Some(Likeness::SameTarget);
     }

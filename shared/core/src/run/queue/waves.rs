@@ -11,7 +11,8 @@
 //! `Progress` of its stacks, which decides in which later passes they take part. For example, a stack whose deletes
 //! have to wait for its consumers is `Held` after the pass `Deploy`, and `Done` after `CleanUp`.
 //!
-//! A *row* is the summary of a stack for the result of the run.
+//! A *row* is the summary of a stack for the result of the run. The *id* of a stack has the form `Api/us-east-1`. The
+//! *levels* are the stacks grouped in their order: producers first in a deploy, and consumers first in a destroy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,7 +87,7 @@ document!(WaveQueue, "roster", execution);
 #[serde(rename_all = "camelCase")]
 struct Entry {
     r#ref: StackRef,
-    /// The ids of the stacks that have to be deployed before this one.
+    /// The ids of the stacks that are deployed before this one, and destroyed after it.
     needs: Vec<String>,
     /// The position in the order of the clean-up.
     rank: usize,
@@ -279,6 +280,7 @@ impl WaveQueue {
             }
         }
 
+        // The last step of a run returns the output of the whole execution as `answer`.
         if let Some(output) = response.get_mut("answer") {
             drop_excess_rows(output);
         }
@@ -290,6 +292,7 @@ impl WaveQueue {
     pub fn record_wave_results(&mut self, ends: Vec<StackEnd>) -> Result<()> {
         let pass = self.pass;
         for end in ends {
+            // A failed recovery does not name its stack, so that stack keeps its progress.
             let Some(r#ref) = end.r#ref else { continue };
             let entry = self.entry_mut(&r#ref.key())?;
             let stays_locked = end.held.is_some();
@@ -353,6 +356,7 @@ impl WaveQueue {
                 wave.push(item);
             }
 
+            // A skipped stack has had its turn too, so that no later wave of this pass considers it again.
             self.stacks[&id].had_turn = true;
         }
         wave
@@ -419,6 +423,7 @@ impl WaveQueue {
     fn waiting_ids(&self, pass: Pass) -> Vec<String> {
         let mut waiting_stacks: Vec<_> =
             self.stacks.iter().filter(|(_, entry)| !entry.had_turn && entry.takes_part_in(pass)).collect();
+        // `Undo` goes against the order of the deploy. `Destroy` need not, because its levels have the consumers first.
         match pass {
             Pass::Undo => waiting_stacks.reverse(),
             Pass::CleanUp => waiting_stacks.sort_by_key(|(_, entry)| entry.rank),

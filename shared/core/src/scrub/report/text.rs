@@ -1,7 +1,15 @@
 //! Writes the report of a scrub, the search for leaked secrets, as text for people.
 //!
 //! The full text is stored with the run, and lists every S3 object in which a secret was found. The brief text lists only the
-//! stacks.
+//! stacks. In the full text, the entry for one secret has this form:
+//!
+//! ```text
+//! REFERENCE
+//!   REGION, in plain text since TIME, not rotated since
+//!     OBJECT KEY (3 versions)
+//!       resources.Db.properties.Password
+//!       not removed: REMEDY
+//! ```
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -156,6 +164,8 @@ impl Report {
 
     fn totals(&self) -> String {
         let removed: usize = self.examined.iter().map(|examined| examined.removed_versions).sum();
+        // `unchanged` counts the stacks that have not changed since a scrub found them clean. With `Outcome::Found`, a
+        // dry run has found secrets, so these are left too.
         format!(
             "Stacks: {} clean, {} cleaned, {} with secrets that are left, {} not examined. Old versions of objects that \
              were deleted: {removed}.",
