@@ -77,6 +77,7 @@ async fn count_record_versions(invocation: &Invocation, keys: Vec<&RecordKey>) -
     let mut count_by_version: BTreeMap<String, u64> = BTreeMap::new();
     let mut unreadable: Vec<String> = Vec::new();
     while let Some((key, object)) = reads.next().await {
+        // A listed record that no longer exists is not counted.
         let Some(object) = object? else { continue };
         match serde_json::from_slice::<Value>(&object.body) {
             Ok(Value::Object(record)) => {

@@ -47,7 +47,9 @@ impl StackReading<'_> {
         if texts.is_empty() {
             return None;
         }
-        let is_function_outdated = !published.function_findings?.outdated.is_empty();
+        // A function that is deleted or could not be read has no findings, and its version is not compared.
+        let function_findings = published.function_findings?;
+        let is_function_outdated = !function_findings.outdated.is_empty();
         if is_function_outdated {
             // Reverting the function's drift renews its version anyway.
             return None;
@@ -86,6 +88,7 @@ impl StackReading<'_> {
                 continue;
             }
 
+            // The plaintexts stay inside `current_secrets`, which makes the comparison below.
             match self.current_secrets.read_secrets(text.text.secrets()).await {
                 Ok(_) => readable.push(text),
                 Err(error) => findings.add_not_compared_after_error(resource, &text.location(), &error),

@@ -7,6 +7,8 @@
 //!
 //! A `Proxy` is the content of the proxy stack. `ProxyStack::change` takes a function from the present content to
 //! the next one, and makes CloudFormation apply the difference.
+//!
+//! The `save_…` methods change `self.record`, the state record in memory, and copy it into `record_store` to write it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +28,7 @@ use serde_json::Value;
 use crate::exports::Exports;
 
 impl Exports<'_> {
-    const fn proxy(&self) -> ProxyStack<'_> {
+    const fn proxy_stack(&self) -> ProxyStack<'_> {
         ProxyStack { session: self.session, margin: self.margin }
     }
 
@@ -71,7 +73,7 @@ impl Exports<'_> {
         let earlier_settings = self.record.borrow().proxy();
         if !earlier_settings.has_any() {
             // The stack has had no proxy stack so far. This fails if another CloudFormation stack has its name.
-            self.proxy().refuse_if_name_is_taken().await?;
+            self.proxy_stack().refuse_if_name_is_taken().await?;
         }
         // The record is saved before the proxy stack is created. If this run dies in between, a later run still looks
         // for the proxy stack.
@@ -84,7 +86,7 @@ impl Exports<'_> {
             next.imports.extend(protected_imports.iter().map(|&(name, _)| name.clone()));
             next
         };
-        let outputs = self.proxy().change(&next_content).await?;
+        let outputs = self.proxy_stack().change(&next_content).await?;
 
         for &(name, planned_import) in &protected_imports {
             check_import_is_unchanged(&outputs, name, &planned_import.value)?;
@@ -98,7 +100,7 @@ impl Exports<'_> {
         // Steps run concurrently, so the lock of the record store also serves to keep their changes apart.
         let _exclusive_access = self.record_store.lock().await;
         if self.record.borrow().proxy().exports {
-            self.proxy()
+            self.proxy_stack()
                 .change(&|present_content| present_content.unexporting(names, &self.record.borrow()))
                 .await?;
         }
@@ -128,7 +130,7 @@ impl Exports<'_> {
                 .without(&left_out)
                 .with_read_outputs(proxy, &published_records)
         };
-        self.proxy().change(&next_content).await.map(drop)
+        self.proxy_stack().change(&next_content).await.map(drop)
     }
 
     /// Gives the proxy stack the content of the deployed revision again, after a rollback. A failure is only logged,
@@ -152,7 +154,7 @@ impl Exports<'_> {
 
         let republished_records = self.records_without_withdrawals_of_run(stack).await?;
         let republished_records: Vec<&Record> = republished_records.iter().collect();
-        self.proxy()
+        self.proxy_stack()
             .change(&|present_content| present_content.rolled_back(proxy, &republished_records))
             .await?;
         // The record loses the settings that this deploy has added. For example, `exports` is off again if this deploy
@@ -188,7 +190,7 @@ impl Exports<'_> {
             imports: present_content.imports.iter().filter(|name| may_still_be_used(name)).cloned().collect(),
             ..present_content.clone()
         };
-        self.proxy().change(&next_content).await?;
+        self.proxy_stack().change(&next_content).await?;
         self.save_proxy_settings(proxy.settings).await
     }
 
@@ -200,7 +202,7 @@ impl Exports<'_> {
     ) -> Result<Worked> {
         let without_outputs =
             |present_content: &Proxy| Proxy { outputs: BTreeMap::new(), ..present_content.clone() };
-        match self.proxy().change(&without_outputs).await {
+        match self.proxy_stack().change(&without_outputs).await {
             // CloudFormation refuses to remove an export that is imported. Nothing has been deleted so far.
             Err(error) if error.code() == Code::StackHasActiveImportsError => {
                 return Ok(Worked::Failed(error, UnfinishedState::RolledBack));
@@ -217,7 +219,7 @@ impl Exports<'_> {
 
     /// Deletes the proxy stack, if there is one. `ProxyStack::change` does that when the content becomes empty.
     async fn delete_proxy(&self) -> Result<()> {
-        self.proxy().change(&|_| Proxy::default()).await.map(drop)
+        self.proxy_stack().change(&|_| Proxy::default()).await.map(drop)
     }
 }
 

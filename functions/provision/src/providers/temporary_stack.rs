@@ -3,6 +3,9 @@
 //!
 //! The work has several stages. The current `Stage` serves as the request token, which the journal stores, so that
 //! another invocation can continue. Each call of `follow` advances it.
+//!
+//! An update goes from `Changing`, which includes its import, to `Changed`. A delete goes from `Importing` to
+//! `Deleting`. Either can end in `Failed`. In `Changed` and `Failed`, only the temporary stack remains to be deleted.
 
 use std::time::Duration;
 

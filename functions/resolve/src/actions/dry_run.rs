@@ -26,9 +26,9 @@ pub(crate) async fn deploy(
 ) -> Result<ExecutionOutput> {
     let config = reader.config(run).await?;
     let task = config.deploy()?;
-    let view = reader.view_ahead_of_run(run, task);
+    let other_stacks = reader.view_ahead_of_run(run, task);
 
-    let plan = match Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await {
+    let plan = match Box::pin(rounds::run::deploy(reader, &other_stacks, run, &config, stacks)).await {
         Ok(plan) => plan,
         Err(error) => {
             // For example, `read-assembly` has found that CloudFormation has deployed a stack. A real deploy would have
@@ -39,7 +39,7 @@ pub(crate) async fn deploy(
     };
 
     // The checks need facts from outside the plan, such as which stacks import an export.
-    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
+    let account_facts = Box::pin(reader.survey(&other_stacks, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(judge_with_review(reader, &account_facts, &plan)).await;
     // In an adoption, the action `survey` has read the live resources before, and may have left warnings.
     let adoption_survey = reader.adoption_survey(run).await?;
@@ -75,6 +75,7 @@ pub(crate) async fn deploy(
     let Report { response, result, text } = findings.into_report(run, &config, no_destroy_outlook);
     writer.write_dry_run(run, &result, text).await?;
 
+    // With `fail`, a plan that has changes makes the dry run fail. It is written before, so the error can point to it.
     if task.options.fail {
         require_no_changes(
             &response.stacks,
@@ -91,8 +92,8 @@ pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Resu
     let config = reader.config(run).await?;
     reader.refuse_lost_records(&config.stacks()).await?;
     let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
-    let view = reader.view_without_cloudformation();
-    let account_facts = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
+    let other_stacks = reader.view_without_cloudformation();
+    let account_facts = Box::pin(reader.survey(&other_stacks, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(judge_with_review(reader, &account_facts, &plan)).await;
 
     let refusals = verdict.refusals.iter().map(|refusal| Cause::from(&refusal.error)).collect();

@@ -45,6 +45,8 @@ const RESPONSES_PREFIX: &str = "answers/";
 const MAX_RESPONSE_BYTES: usize = 4096;
 /// The maximum length of a physical id in characters.
 const MAX_ID_LENGTH: usize = 1024;
+/// The error code for a request that has not reached a handler, as when its `ServiceToken` is invalid or names nothing.
+const HANDLER_NOT_ASKED: &str = "HandlerNotAsked";
 
 /// Says where and until when a handler's response is expected. The journal stores it as the request token of the call, in the form
 /// `answer:{operation}:{deadline}:{key}`.
@@ -170,8 +172,8 @@ impl<'i> Handlers<'i> {
             return Ok(Ok(progress_so_far));
         }
 
-        let response = self.invoke(&service_token, &event).await;
-        Ok(match response {
+        let invoked = self.invoke(&service_token, &event).await;
+        Ok(match invoked {
             Ok(()) => Ok(progress_so_far),
             Err(failure) => {
                 Err(refused(&distinguish_missing_handler(failure), &format!("ask `{service_token}`")))
@@ -267,6 +269,7 @@ impl<'i> Handlers<'i> {
 
         let mut keys = Vec::new();
         for region_prefix in region_prefixes {
+            // Without a client token, the key is the prefix of all responses of the run.
             let prefix = format!("{region_prefix}{}", response_key(run, ""));
             let (bucket, prefix) = self.bucket_and_key(&prefix);
             let listed = self.invocation.aws.store.list(&bucket, prefix).await?;
@@ -279,7 +282,7 @@ impl<'i> Handlers<'i> {
     async fn invoke(&self, handler: &str, event: &Plaintext) -> Result<(), Failure> {
         let arn = Arn::parse(handler);
         let Some(region) = arn.and_then(|arn| arn.parsed_region()) else {
-            return Err(Failure::new(400, "HandlerNotAsked", format!("`{handler}` names no region")));
+            return Err(Failure::new(400, HANDLER_NOT_ASKED, format!("`{handler}` names no region")));
         };
 
         let config = clients::once(&self.invocation.aws.config, &region);
@@ -426,13 +429,13 @@ fn request_type(operation: Operation) -> &'static str {
 /// Replaces the error code if the handler's function or topic does not exist. With a code such as
 /// `ResourceNotFoundException`, a delete would conclude that the custom resource itself is gone.
 fn distinguish_missing_handler(failure: Failure) -> Failure {
-    if failure.status == Some(404) { Failure { code: "HandlerNotAsked".into(), ..failure } } else { failure }
+    if failure.status == Some(404) { Failure { code: HANDLER_NOT_ASKED.into(), ..failure } } else { failure }
 }
 
 /// Returns the error for a handler that could not be invoked.
 #[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
 fn handler_not_invoked(error: Error) -> Box<Refused> {
-    let code = "HandlerNotAsked".to_owned();
+    let code = HANDLER_NOT_ASKED.to_owned();
     let message = error.message().to_owned();
     Box::new(Refused { code, message, throttled: false, unknown: false, error })
 }

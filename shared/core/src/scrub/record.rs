@@ -9,6 +9,8 @@
 //! Where the dynamic references in a stored string do not tell which of its parts are secrets, the record has a *note* about the
 //! string: in `outputTexts` for outputs, and in `metadata.cdkd.texts` for the properties of a resource. [`lift`] turns stored
 //! JSON and its notes into a [`Node`], in which secrets and text are apart.
+//!
+//! A *minted* or *generated* secret is one that AWS or a handler has made, such as the key of an API.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -129,12 +131,12 @@ fn is_plaintext(stored: &str) -> bool {
 
 /// Describes a secret that is an attribute of a resource. No dynamic reference leads to it, so a mask takes its place.
 fn generated_attribute(type_name: &str, identifier: &str, attribute: &str) -> Secret {
-    let minted = GeneratedSecret {
+    let generated = GeneratedSecret {
         type_name: type_name.to_owned(),
         identifier: concealed(type_name, identifier),
         attribute: attribute.to_owned(),
     };
-    Secret { token: MASK.to_owned(), minted: Some(minted), ..Secret::default() }
+    Secret { token: MASK.to_owned(), minted: Some(generated), ..Secret::default() }
 }
 
 /// Describes the credential at the end of a resource's identifier, such as the key in the id of an
@@ -146,14 +148,15 @@ fn credential_in_identifier(type_name: &str, identifier: &str) -> Secret {
 /// Returns the references to secrets in a record, which the caller has to read. Each is in the account and region of the
 /// stack, unless a note in the record says otherwise.
 pub fn references(record: &Map<String, Value>) -> BTreeSet<Secret> {
-    let written = record.values().flat_map(strings).flat_map(find_all);
-    let mut found: BTreeSet<Secret> = written.map(|reference| reference.secret()).collect();
+    let references_in_texts = record.values().flat_map(strings).flat_map(find_all);
+    let mut found: BTreeSet<Secret> = references_in_texts.map(|reference| reference.secret()).collect();
 
     let resource_notes =
         resource_states(record).filter_map(|state| state["metadata"]["cdkd"]["texts"].as_object());
     let notes = resource_notes.chain(record.get("outputTexts").and_then(Value::as_object));
     for note in notes.flat_map(Map::values) {
         if let Ok(node) = Node::from_document(note) {
+            // A generated secret has no reference that the caller could read.
             found.extend(node.secrets().into_iter().filter(|secret| secret.minted.is_none()).cloned());
         }
     }
@@ -260,6 +263,7 @@ impl RecordCleaner<'_> {
         self.within(name, |this| match (name, value) {
             ("resources", Value::Object(states)) => this.clean_resources(states),
             ("pendingDeletes", Value::Array(states)) => this.clean_pending_deletes(states),
+            // `withdrawing` has the exports that a run is removing, in the same form as `outputs`.
             ("outputs" | "withdrawing", Value::Object(outputs)) => this.clean_outputs(outputs, notes),
             // Consumers find their producer by these names, so they are only reported.
             ("imports", Value::Array(imports)) => {

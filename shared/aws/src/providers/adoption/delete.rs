@@ -47,6 +47,7 @@ impl CloudFormation {
         updated_stack_ids: &mut BTreeSet<String>,
     ) -> Result<StackProgress> {
         let client = self.client(region);
+        // If CloudFormation no longer has the stack, its delete has ended.
         let Some(stack) = describe(&client, stack_id).await? else { return Ok(StackProgress::Done) };
         let status = status(&stack);
         if is_busy(status) {
@@ -90,6 +91,7 @@ impl CloudFormation {
         // then accepts the delete, but does nothing (<https://github.com/aws/aws-cdk/issues/604>).
         let consumers = self.existing_importers(&client, &key, exports_not_kept(&stack, &proxy)).await?;
         if !consumers.is_empty() {
+            // The text is a fragment for a message, such as "Api, Web from `Data`".
             let consumer_names = Vec::from_iter(consumers).join(", ");
             return Ok(StackProgress::Imported(format!("{consumer_names} from `{}`", key.stack)));
         }

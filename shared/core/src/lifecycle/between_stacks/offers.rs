@@ -40,6 +40,7 @@ impl<'d> Offers<'d> {
     /// Finds the outputs that later stacks want, and offers the ones that refer to no resource.
     pub async fn begin(deploy: &'d Deploy<'d>) -> Result<Self> {
         let offers = Self { deploy, wanted_outputs: RefCell::default() };
+        // `None` means that no later stack starts early. An empty set means that some do, but need no value from here.
         let Some(wanted_keys) = deploy.plan.coordination.offers.as_ref() else { return Ok(offers) };
         if wanted_keys.is_empty() {
             return Ok(offers);
@@ -100,7 +101,8 @@ impl<'d> Offers<'d> {
             self.deploy.engine.resource(address).is_some_and(|state| state.is_unfinished())
         };
 
-        // There are early creates only if the stack has begun before its dependencies were deployed.
+        // There are early creates only if the stack has begun before its dependencies were deployed. Only such a stack
+        // has `turn_started_at`, the time at which its regular deploy began.
         let has_begun_early = self.deploy.plan.coordination.turn_started_at.is_some();
         let steps_to_search = if has_begun_early { step.needs.clone() } else { Vec::new() };
         reachable(steps_to_search, needs_of).into_iter().filter(is_unfinished)

@@ -51,6 +51,7 @@ fn addresses_to_check(record: &Record) -> BTreeSet<ResourceAddress> {
     addresses.extend(record.unanswered_updates().into_iter().map(|(address, _)| address));
 
     for RecordedResource { address, state, is_pending, .. } in all_recorded(record) {
+        // An unfinished nested stack is no failed create. It only lacks some of its resources.
         let is_half_created = state.is_unfinished() && state.type_name() != NESTED;
         let was_in_progress = !is_pending && (state.stabilizing().is_some() || is_half_created);
 
@@ -115,6 +116,7 @@ impl Engine<'_> {
         // A failed call of an earlier run does not fail this run.
         let may_fail = false;
         return_if_unfinished!(self.recover_calls(id, may_fail).await?);
+        // Open calls of other addresses may change the same physical resources, so they are recovered too.
         let Some(_locked) = self.lock_and_recover(&self.identities_of(id)).await? else {
             return Ok(StepEnd::Unfinished);
         };
@@ -145,6 +147,7 @@ impl Engine<'_> {
                 .await
                 .map(drop),
             Err(error) if ends_invocation(&error) => Err(error),
+            // The resource exists, or could not be read. It stays on record in both cases.
             _ => Ok(()),
         }
     }
@@ -276,6 +279,7 @@ impl Engine<'_> {
                 self.change_record(recorded.changes_to_remove()).await?;
                 return Ok(None);
             }
+            // Only this part leaves the record, and the loop goes on with the others.
             state.remove_part(&physical.identifier, &physical.type_name);
             state.set_incomplete(true);
         }
@@ -308,6 +312,7 @@ impl Engine<'_> {
         match self.stabilization(request_token).await? {
             // AWS still works on the resource, or refuses to tell. The token stays on record for a later run.
             Stabilization::No | Stabilization::Unknown => return Ok(()),
+            // The create has succeeded, so only the token is removed below.
             Stabilization::Yes => {}
             Stabilization::Failed => {
                 // The resource is about to be deleted, but its exports keep their values until a deploy succeeds. The

@@ -68,6 +68,7 @@ impl WayBack {
         // All attempts count as one run, which describes each stack as the earliest attempt found it.
         let (merged_run, merged_summary) = attempts.merged();
 
+        // A destroy is the way back only if every stack of the deploy is new, and all of them are named.
         let is_first_deploy =
             merged_summary.stacks.iter().all(|stack| stack.is_new && named.includes(&stack.key()));
         if is_first_deploy {

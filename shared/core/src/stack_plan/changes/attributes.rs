@@ -88,7 +88,7 @@ impl Update {
     /// Returns how likely a value is to change that every update renews, such as the version of a launch template.
     ///
     /// If the plan has found no changed property, the resource is updated only if an input turns out to change. The
-    /// version is then as likely to change as that input.
+    /// value is then as likely to change as that input.
     pub(crate) fn renewal_likelihood(&self) -> ChangeLikelihood {
         if self.changed.is_empty() { self.input_likelihood() } else { ChangeLikelihood::OnUpdate }
     }
@@ -125,10 +125,12 @@ impl Update {
             return AttributePrediction::Stays;
         }
 
-        // An attribute with the name of a property is taken to repeat it, unless the record has different values for them.
-        let repeats_property = recorded_properties.get(name).is_some_and(|property| {
-            recorded_value.is_none_or(|recorded_value| strictly_equal(recorded_value, property))
-        });
+        // An attribute with the name of a property is taken to repeat it, unless the record has different values for
+        // the two.
+        let differs_from_attribute =
+            |property: &Value| recorded_value.is_some_and(|value| !strictly_equal(value, property));
+        let repeats_property =
+            recorded_properties.get(name).is_some_and(|property| !differs_from_attribute(property));
         if repeats_property {
             return self.predict_from_property(name);
         }
@@ -144,6 +146,7 @@ impl Update {
     fn predict_from_property(&self, name: &str) -> AttributePrediction {
         let is_changed = self.changed.iter().any(|changed| changed == name);
         if !is_changed {
+            // The plan sees no change of the property. It can still change if it comes from an input that does.
             return self.likelihood.map_or(AttributePrediction::Stays, AttributePrediction::MayChange);
         }
 
@@ -268,6 +271,7 @@ fn changes_arn(step: &Step) -> bool {
 /// Whether an attribute is part of the identity of a resource, as the `Arn` of a role or the `VpcId` of a VPC is. An
 /// update in place keeps such an attribute, apart from the ARNs that `changes_arn` finds.
 fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
+    // A `StreamArn` or a version may look like an identity by its name, but an update can renew it.
     if is_table_stream(type_name, attribute) || facts(type_name).attributes.versions.contains(&attribute) {
         return false;
     }

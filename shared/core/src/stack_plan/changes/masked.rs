@@ -53,16 +53,16 @@ fn may_be_same(old: &str, new: &str) -> bool {
     // attribute store is not the user's: cdkd keeps secret attributes of custom resources there.
     let is_hidden_by_cdkd =
         |text: &str| text.contains(MASK) || attribute_store::store_named_in(text).is_some();
-    if old_pattern.gap_count() == new_pattern.gap_count()
-        && !is_hidden_by_cdkd(old)
-        && !is_hidden_by_cdkd(new)
-    {
+    let has_same_gap_count = old_pattern.gap_count() == new_pattern.gap_count();
+    let is_change_by_user = has_same_gap_count && !is_hidden_by_cdkd(old) && !is_hidden_by_cdkd(new);
+    if is_change_by_user {
         return false;
     }
     old_pattern.overlaps(&new_pattern)
 }
 
-/// Returns a copy of `before` that has the desired values at `pointers`.
+/// Returns a copy of `before` that has the desired values at `pointers`. A comparison of the copy with `desired` shows
+/// what changes if these values turn out to be the same.
 pub(crate) fn assume_same(before: &Value, desired: &Value, pointers: &[String]) -> Value {
     let mut assumed = before.clone();
     for pointer in pointers {

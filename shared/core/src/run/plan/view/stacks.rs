@@ -104,6 +104,7 @@ impl RunPlan<'_> {
             });
 
             view.changes |= is_created || stack.reason().leaves();
+            // A stack in which nothing would happen needs no saved plan.
             view.needs_saved_plan &= view.changes || stack.plan().has_steps();
             view.warnings.extend(warnings_of_stranded_snapshots(&stranded_snapshots, stack.key()));
             view.warnings.extend(self.warnings_of_alarms(stack));
@@ -134,6 +135,7 @@ impl RunPlan<'_> {
         let mut known_resources = KnownResources::default();
         let mut identifiers = Identifiers::default();
         let mut ids_of_denying_resources = BTreeSet::new();
+        // The first loop leaves out the stacks of a destroy. The later ones cover all stacks, and outside producers.
         for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
             known_resources.add(stack.record(), &stack.paths);
             ids_of_denying_resources.extend(ids_with_denials(stack.record()));
