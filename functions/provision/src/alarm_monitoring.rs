@@ -60,7 +60,8 @@ impl<'s> Watch<'s> {
         let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
         // The step `prepare` stores from when the alarms are watched. It stores no time if the run watches none.
         let Some(since) = prepared.watched_since else { return Ok(None) };
-        // Its list also has the alarms of the stacks that are redeployed only to get new values.
+        // The list of `prepare` takes precedence, because it also has the alarms of the stacks that are redeployed only
+        // to get new values.
         let watched_alarms = prepared.triggers.as_ref().unwrap_or(triggers);
         alarms::first_problem(invocation, watched_alarms, Some(since)).await
     }

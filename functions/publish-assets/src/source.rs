@@ -20,7 +20,7 @@ use cdkd_core::run::documents::assets::{Assets, FoundUpload, Listing, Upload};
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
-/// How many reads for one streamed object are under way at once.
+/// How many reads for one streamed object are under way at once. As many parts of the assembly are opened at once.
 pub(crate) const READS_AHEAD: usize = 32;
 /// The length of the longest path on Linux, in bytes.
 const MAX_LINK_TARGET_BYTES: u64 = 4096;
@@ -126,16 +126,16 @@ async fn tree_of_zips(
     add_zip(invocation, bucket, main_zip, "", &mut tree).await?;
 
     // A part is needed if its folder contains an asset, or lies within one.
-    parts.retain(|asset_path, _| {
-        assets.paths().any(|path| is_within(path, asset_path) || is_within(asset_path, path))
+    parts.retain(|part_path, _| {
+        assets.paths().any(|asset_path| is_within(asset_path, part_path) || is_within(part_path, asset_path))
     });
-    let opened = parts.into_iter().map(|(asset_path, part)| async move {
-        Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, asset_path))
+    let opened = parts.into_iter().map(|(part_path, part)| async move {
+        Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, part_path))
     });
 
     let mut opened = stream::iter(opened).buffer_unordered(READS_AHEAD);
-    while let Some((part, asset_path)) = opened.try_next().await? {
-        add_zip(invocation, bucket, part, &asset_path, &mut tree).await?;
+    while let Some((part, part_path)) = opened.try_next().await? {
+        add_zip(invocation, bucket, part, &part_path, &mut tree).await?;
         check_file_count(&tree)?;
     }
     Ok(tree)
@@ -196,6 +196,7 @@ async fn add_link_targets(
 ) -> Result<()> {
     links.sort_by_key(|link| link.offset);
     let ranges: Vec<(u64, u64)> = links.iter().map(|link| (link.offset, link.len)).collect();
+    // A span is one range to read, and its `items` are the positions of the links that it covers.
     let reads = spans(&ranges).into_iter().map(|span| async move {
         let bytes = invocation
             .aws

@@ -42,7 +42,8 @@ enum Mode {
     Deflate(DeflateEncoder<Vec<u8>>),
 }
 
-/// What the archive has to know about a file after its last byte.
+/// What the archive has to know about a file after its last byte. It uses `compressed` (a size in bytes) and `crc32`
+/// only for a file that was deflated here.
 pub(crate) struct FinishedEntry {
     pub entry: archive::OpenFile,
     pub compressed: u64,
@@ -50,6 +51,7 @@ pub(crate) struct FinishedEntry {
 }
 
 impl Transcoder {
+    /// `body` says whether the published object is this file alone, or an archive that contains it.
     pub fn new(body: &Body<'_>, source: &SourceFile) -> Self {
         let mode = match (body, &source.entry) {
             // The file leaves a zip in which it is compressed.

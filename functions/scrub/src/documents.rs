@@ -109,11 +109,17 @@ struct ReadStack {
     /// if `read_deployed` has read the stack, which keeps no contents.
     bodies: RefCell<Option<Vec<Body>>>,
     mentions: Mentions,
-    /// Whether the stack has any document.
+    /// Whether the stack has any document. `stack_may_exist` returns this.
     exists: bool,
 }
 
 /// Reads the documents for one batch.
+///
+/// A stack is read for one of two reasons, and both share `read_cache`:
+///
+/// - It is examined itself. `read_new_objects` then calls `read_and_repair_stack`.
+/// - It is a producer. `read_producer` then calls `read_and_repair_stack` too, or else `read_deployed`, which keeps no
+///   contents.
 pub(crate) struct Documents<'d> {
     invocation: &'d Invocation,
     run: &'d Run,
@@ -179,6 +185,7 @@ impl<'d> Documents<'d> {
         let mut mentions = Mentions::default();
         // An earlier scrub has stored which secrets the known objects mention.
         mentions.secrets.extend(unit.secrets.iter().map(SecretVersions::secret));
+        // The documents of a run may have the secrets of its stacks, so these count as its producers.
         if let Owner::Run { stacks, .. } = &unit.owner {
             mentions.producers.extend(stacks.iter().cloned());
         }
@@ -292,6 +299,7 @@ impl<'d> Documents<'d> {
         for key in keys {
             for object_key in self.keys_of_current_deploy(&key).await? {
                 let Some(object) = store.get(&settings.state_bucket, &object_key).await? else { continue };
+                // `Mentions::add` does not use `size` or `known`.
                 let stored = StoredObject {
                     key: object_key,
                     version: object.version,
@@ -332,7 +340,7 @@ fn recent_objects_not_known(unit: &Unit) -> Vec<&StoredObject> {
     objects
 }
 
-/// Returns a secret with the region in which it is read.
+/// Returns a secret with the region in which it is read. That is `region`, unless the secret has one already.
 fn with_region(secret: &Secret, region: &Region) -> Secret {
     secret.clone().located_in(None, region.as_str())
 }

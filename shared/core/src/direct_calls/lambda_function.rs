@@ -41,6 +41,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
         "VpcConfig",
     ],
     create: Some(create),
+    // `update` below handles only some changes, and is registered in `EVERYDAY_UPDATES`.
     update: None,
     delete: None,
 };
@@ -102,6 +103,8 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> OrStop<Value> {
             Ok(NO_NOTE)
         },
         |calls, _| {
+            // Polls skip the closure above, so these two are set here. A failure then reports the function, so that it
+            // can be cleaned up, and the attributes are known while the function is still pending.
             calls.created_id = Some(name.to_owned());
             calls.early_attributes = Some(attributes.clone());
             is_ready(calls, name)
@@ -337,6 +340,7 @@ fn zip_inline_code(code: &str, runtime: &str) -> Option<String> {
     if code.contains("cfnresponse") || code.contains("cfn-response") {
         return None;
     }
-    let zip = Archive::default().file(file_name, code.into()).zip(1).ok()?;
+    let fastest_compression = 1;
+    let zip = Archive::default().file(file_name, code.into()).zip(fastest_compression).ok()?;
     Some(base64::engine::general_purpose::STANDARD.encode(zip))
 }

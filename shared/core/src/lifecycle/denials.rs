@@ -25,7 +25,7 @@ impl Engine<'_> {
         }
     }
 
-    /// Whether a failed direct call is to be repeated through Cloud Control. `calls` has passed the refusal to
+    /// Whether a failed direct call is to be repeated through Cloud Control. The refusal has gone through
     /// `reroute_if_denied` before the error gets here.
     pub(super) fn goes_to_cloud_control(
         &self,
@@ -63,6 +63,7 @@ fn updates_list_by_item(intent: &Intent) -> bool {
         return false;
     }
 
+    // Only a JSON patch, which is a list of operations, names the properties that change.
     let Some(patch) = intent.body.as_array() else { return false };
     patch
         .iter()

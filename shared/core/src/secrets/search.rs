@@ -49,6 +49,7 @@ pub struct SecretSearch {
 
 impl SecretSearch {
     pub fn new(secret: &str) -> Self {
+        // A query string has `+` for a space, which `decode_percent` does not turn back.
         let mut forms = vec![secret.to_owned(), secret.replace(' ', "+")];
 
         // What is encoded may be the secret itself, or a JSON document that has it.
@@ -162,6 +163,7 @@ fn in_base64(text: &str) -> Vec<String> {
     let mut forms = Vec::new();
     for bytes_before in 0..3_usize {
         let bytes = [&vec![0; bytes_before], text.as_bytes()].concat();
+        // A byte has 8 bits, and a character stands for 6. This range has the characters whose bits are all the text's.
         let own_characters = (bytes_before * 8).div_ceil(6)..bytes.len() * 8 / 6;
 
         for alphabet in [&STANDARD, &URL_SAFE] {

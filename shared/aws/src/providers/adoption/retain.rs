@@ -89,11 +89,13 @@ impl<'r> Retention<'r> {
         let mut to_visit = Vec::from_iter(tree.ids.first().cloned());
         let mut ready_stack_ids = Vec::new();
         while let Some(stack_id) = to_visit.pop() {
+            // A stack that is gone has nothing to retain.
             let Some(stack) = describe(client, &stack_id).await? else { continue };
             if is_busy(status(&stack)) {
                 return Ok(StackProgress::UnderWay);
             }
             let mut template = read_template(client, &stack_id).await?;
+            // cdkd has already reduced this stack to a proxy stack, so it is past this step.
             if is_proxy(&template) {
                 continue;
             }
@@ -162,14 +164,16 @@ impl<'r> Retention<'r> {
         // versions of cdkd omit the mark if the template retains everything anyway. So a state record counts as a mark.
         let is_marked = is_being_adopted(template) || has_state_record;
         let has_literal_exports = with_literal_exports == *template;
-        let is_ready = is_marked && is_retained(template) && has_literal_exports;
+        let has_had_update = is_marked && is_retained(template) && has_literal_exports;
 
         // For example, CloudFormation has rolled the update back, and the stack is `UPDATE_ROLLBACK_COMPLETE`.
-        let is_update_without_effect = !is_ready && self.updated_stack_ids.contains(stack_id);
-        if !status.ends_with("_COMPLETE") || is_update_without_effect {
+        let is_update_without_effect = !has_had_update && self.updated_stack_ids.contains(stack_id);
+        // The stack is not busy here, so any other status is a failure or a stack in review.
+        let is_complete = status.ends_with("_COMPLETE");
+        if !is_complete || is_update_without_effect {
             return Err(retention_failed_error(stack_id, status, &kept_proxy));
         }
-        if is_ready {
+        if has_had_update {
             return Ok(false);
         }
 

@@ -103,7 +103,7 @@ impl Listing {
         Self(etags)
     }
 
-    /// Returns the digest of a file, or of all files in a folder.
+    /// Returns the digest of the path and the `ETag` of a file, or of those of all files in a folder.
     fn digest(&self, path: &str) -> Digest {
         let file = self.0.get_key_value(path);
         let folder = format!("{path}/");
@@ -136,7 +136,8 @@ impl Upload {
         Self { address, version }
     }
 
-    /// Returns a copy of the upload whose version covers only the assets at these paths.
+    /// Returns a copy of the upload whose version covers only the assets at these paths. `rewrite-template` makes one
+    /// for the `assets.json` of each stack. The version of a zip always covers all of it.
     #[must_use]
     pub fn with_assets<'p>(&self, paths: impl IntoIterator<Item = &'p str>) -> Self {
         let version = match &self.version {

@@ -42,13 +42,14 @@ pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> 
 }
 
 /// Returns the resources that the clean-up is about to delete, and whose values other stacks may use (*exposed*
-/// resources). `record` is the record after the apply, which shows which updates have turned out to be replacements.
+/// resources). `strong-ref-scan` looks for their consumers. `record` is the record after the apply, which shows which
+/// updates have turned out to be replacements.
 pub fn exposed_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| step.is_exposed)
 }
 
 /// Returns all resources that the clean-up is about to delete, exposed or not. Those that their policy retains are left
-/// out.
+/// out. `strong-ref-scan` checks that the resources of later stacks of the run no longer refer to them.
 pub fn all_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| !step.retains())
 }
@@ -92,7 +93,7 @@ fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, deleted: Deleted
     }
 }
 
-/// Withdraws held exports on record, before the scan for their consumers.
+/// Withdraws held exports on record, before the scan for their consumers. `withdrawal_of_held` only describes that.
 pub fn withdraw_held(records: &mut StackRecords, held: &[ExportName]) {
     for (_, record) in records.all_records_mut() {
         export_state::withdraw(record, held.iter());

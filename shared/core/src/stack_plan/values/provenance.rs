@@ -37,6 +37,7 @@ pub fn fingerprint(state: &ResourceState) -> String {
         return digest(&json!([type_and_id, state.properties()["ServiceToken"]]));
     }
 
+    // The address matters only for a custom resource, so a placeholder serves here.
     let physical_resources = physical_resources(ResourceAddress::detached(), state);
     match physical_resources.first() {
         Some(physical) => digest(&json!([physical.identity.kind, physical.identity.name])),
@@ -80,6 +81,7 @@ impl Tracer<'_> {
         let mut origins = Provenances::new();
 
         for (name, entry) in outputs.entries.iter().filter(|(_, entry)| entry.is_export) {
+            // A value that is not known yet has no digest, and so gets no provenance.
             let Ok(stored) = entry.value.stored() else { continue };
 
             let mut provenance = Provenance { value: Some(digest(&stored)), ..Provenance::default() };
@@ -88,6 +90,7 @@ impl Tracer<'_> {
             for used in &used_values {
                 self.add_to_provenance(used, &mut provenance);
             }
+            // An export has one value. The list can have several in the record of a consumer.
             origins.insert(name.clone(), vec![provenance]);
         }
         origins
@@ -133,9 +136,10 @@ impl Tracer<'_> {
                 provenance.resources.insert(fingerprint(state), via_stacks);
 
                 // The recursion ends, because resources do not depend on each other in a cycle.
-                let properties =
-                    self.evaluate_watching(|value_sources| self.tree.properties(id, value_sources));
-                for input in &properties.used_values {
+                let inputs = self
+                    .evaluate_watching(|value_sources| self.tree.properties(id, value_sources))
+                    .used_values;
+                for input in &inputs {
                     if repeats_input(state, &used.value, &input.value) {
                         self.add_to_provenance(input, provenance);
                     }

@@ -61,12 +61,12 @@ impl RunPlan<'_> {
         let is_destroyed = |_importer: &Consumer| false;
         errors.extend(check_importers_in_cloudformation(key, external, is_destroyed).err());
         match self.check_removals_and_find_held(deployment, external) {
-            Ok(held) => {
+            Ok(still_imported) => {
                 // For example, an export has moved from `Api` to `Data`, and both records still have it. The importers
                 // get the value from `Data`, so `Api` does not hold the export. Otherwise the clean-ups of the two
                 // stacks could wait for each other.
                 (prepared.taken_over, prepared.held) =
-                    held.into_iter().partition(|name| self.is_exported_by_other_stack(name, key));
+                    still_imported.into_iter().partition(|name| self.is_exported_by_other_stack(name, key));
             }
             Err(error) => errors.push(error),
         }
@@ -116,6 +116,8 @@ impl RunPlan<'_> {
         // Another tool that has locked a stack may be about to record an import, which the records would not show yet.
         scan::check_locks(key, external.locks.iter().copied(), external.now)?;
         let is_in_this_run = |consumer: &Consumer| self.has_stack(&consumer.key);
+
+        // If a lost export has an importer in the run, it may be held. An importer outside of the run is a refusal.
         let lost_names = deployment.lost_exports();
         let mut to_hold = Vec::new();
         if !lost_names.is_empty() {
@@ -174,6 +176,7 @@ pub fn check_destroy(
     let is_in_this_run = |key: &RecordKey| destroyed_stacks.contains(&root_stack_of(key));
     // The locks of the run's own stacks need no check here: if one is locked, the run fails to lock it.
     let locks = external.locks.iter().copied().filter(|(key, _)| !is_in_this_run(key));
+    // One check serves all producers. Their locks are filtered out above, so the key matters only for the error.
     scan::check_locks(&first_producer.key, locks, external.now)?;
     let mut scans = BTreeMap::new();
     let mut errors = Vec::new();
@@ -185,6 +188,7 @@ pub fn check_destroy(
         scans.insert(key.clone(), importers.without(|consumer| is_in_this_run(&consumer.key)));
         if !deleted.is_empty() {
             let mut dependent_stacks = dependents::find(key, deleted, external.records.iter().copied())?;
+            // This removes the dependents that are destroyed too, so that only the others cause a refusal.
             dependent_stacks.take(|dependent| is_in_this_run(&dependent.consumer.key));
             errors.extend(dependent_stacks.refuse(key).err());
         }

@@ -152,9 +152,11 @@ impl RunPlan<'_> {
         let uncertain: Vec<_> =
             uncertain.map(|loss| (loss.stack.key().clone(), loss.step.id.clone())).collect();
         for (key, id) in uncertain {
-            let stack = self.stacks.iter_mut().filter(|stack| *stack.key() == key);
-            for step in stack.flat_map(|stack| &mut stack.plan_mut().applies) {
-                step.refuses_replacement |= step.id == id;
+            let stacks_with_key = self.stacks.iter_mut().filter(|stack| *stack.key() == key);
+            for step in stacks_with_key.flat_map(|stack| &mut stack.plan_mut().applies) {
+                if step.id == id {
+                    step.refuses_replacement = true;
+                }
             }
         }
     }
@@ -262,6 +264,7 @@ impl RunPlan<'_> {
             ));
         }
 
+        // An earlier run has failed to delete this resource. The command makes cdkd give up that delete.
         if let Some(leftover) = step.before.as_ref().filter(|state| state.failed_delete().is_some()) {
             return Some(format!("leave it in AWS with {}, or ", release_command(key, leftover)));
         }
@@ -302,8 +305,8 @@ fn is_always_guarded(stack: &StackPlan, step: &Step) -> bool {
         // A rollback may undo a change of type. It is then meant to remove the store, which the earlier deploy did not
         // have.
         let rollback = stack.deployment().and_then(|deployment| deployment.stack.rollback_resources());
-        let is_rolled_back = rollback.is_some_and(|resources| !resources.had_at(&step.id, store));
-        if !is_rolled_back {
+        let undoes_change_of_type = rollback.is_some_and(|resources| !resources.had_at(&step.id, store));
+        if !undoes_change_of_type {
             return true;
         }
     }

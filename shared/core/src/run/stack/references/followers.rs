@@ -156,7 +156,8 @@ pub(crate) fn resource_deleted_by_failed_run(
 
 impl UnplannedStack {
     /// Whether a record of the stack lists an `Fn::ImportValue` or an `Fn::GetStackOutput` that the templates do not
-    /// have. `has_left_over_imports` checks only for `Fn::ImportValue`.
+    /// have. `run/plan/refusals/readers.rs` then treats the stack as one that uses old values. `has_left_over_imports`
+    /// checks only for `Fn::ImportValue`.
     pub fn has_left_over_reads(&self) -> bool {
         let outputs_in_templates = self.reads().outputs;
         let is_in_templates = |recorded_read: &OutputRead| {
@@ -185,6 +186,7 @@ impl UnplannedStack {
     /// on record with the same value, and an import must also come from the same stack and the same resources.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
         self.records().all(|(path, record)| {
+            // If the record cannot be compared with a plan, the stack may have any value.
             let (Ok(recorded), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
                 return false;
             };
@@ -210,6 +212,7 @@ fn is_import_current(import: &Import, recorded: &Reads, planned: &Reads) -> bool
 
     // `holds` lists the values that the stack has got through each import, each with the resources behind it. There can
     // be several: after a deploy has failed halfway, one function may have the new queue URL, and another the old.
+    // Without an entry, the stack may have any value that the export has had.
     let Some(recorded_values) = recorded.holds.get(name) else { return false };
     let planned_value = planned.holds.get(name).and_then(|values| values.first());
     recorded_values.iter().all(|recorded_value| is_planned_value(recorded_value, planned_value))
