@@ -5,6 +5,9 @@
 //! cdkd deploys some resources as several *parts*, such as an IAM policy as one part per role. Each part is read by
 //! itself, but all parts share one address and one resource state in the record.
 //!
+//! The *observations* are what drift checks remember of each resource's state in AWS. They are stored apart from the
+//! record.
+//!
 //! A *snapshot* is a resource that captures others, such as a Lambda version or an API deployment. It cannot be
 //! updated, so it is marked for *renewal*, and the next deploy replaces it.
 
@@ -112,6 +115,7 @@ impl<'r> NewStates<'r> {
     fn accept_deletion(&mut self, resource: &Resource) {
         let address = &resource.address;
         let Some(mut state) = self.current_state(address) else {
+            // The resource has left the record already, and stays removed.
             self.states.insert(address.clone(), None);
             return;
         };
@@ -153,8 +157,9 @@ impl<'r> NewStates<'r> {
             self.snapshots_to_renew.push(address.clone());
             outdated_properties.clear();
         }
-        // The resource is a Lambda version that was published with code or settings that were changed by hand.
-        if findings.has_frozen_patch || !findings.frozen_settings.is_empty() {
+        // Only a Lambda version has these findings: it was published while its function had changes made by hand.
+        let has_captured_manual_changes = findings.has_frozen_patch || !findings.frozen_settings.is_empty();
+        if has_captured_manual_changes {
             self.snapshots_to_renew.push(address.clone());
         }
         // If a function has the old value of a rotated secret, the version that was published from it has that value

@@ -80,7 +80,7 @@ impl Reader {
         // early. The records name the revision that is really deployed. It is read now only if the guess was wrong.
         let revision_source = revisions.source(stored_records.all());
         let revision = revisions.read_if_any(&revision_source, revision_read_ahead).await?;
-        let has_stored_root = stored_records.all().any(|(path, _)| path.is_root());
+        let has_stored_root = stored_records.root().is_some();
         let stored_stack = StoredStack {
             records: apply_journal_changes(&key, &stored_records, journal.changes),
             has_stored_root,
@@ -197,7 +197,8 @@ impl Reader {
     }
 }
 
-/// Applies the changes of a journal to a copy of the stored records.
+/// Applies the changes of a journal to a copy of the stored records. Only `root` gets them, because it is merged, and
+/// so has the resources of the nested stacks too. The records in `nested` stay as they are stored.
 fn apply_journal_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> FoundRecords {
     let mut root = stored.merged();
     for change in changes {

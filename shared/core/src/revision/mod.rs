@@ -141,6 +141,7 @@ impl Revision {
 }
 
 /// Returns the logical ids of the resources that a stack has after every deploy of a template, whatever its conditions are.
+/// A release and the check of followers compare them with the record.
 pub(crate) fn required_resources(template: &Value) -> impl Iterator<Item = &str> {
     declared_resources(template)
         .filter(|(_, resource)| is_required(resource))
@@ -184,6 +185,7 @@ fn remove_file_names(template: &mut Value) {
         let Some(Value::Object(metadata)) = fields.get_mut("Metadata") else { continue };
 
         metadata.shift_remove(TEMPLATE_FILE);
+        // The result has to equal a template that never had the file name, and so no `Metadata` either.
         if metadata.is_empty() {
             fields.shift_remove("Metadata");
         }

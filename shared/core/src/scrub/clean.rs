@@ -101,10 +101,16 @@ pub struct CleanStacks {
     pub index: BTreeSet<String>,
 }
 
-/// The form in which the document is stored. Each secret stands in it once.
+/// The form in which the document is stored. Each secret stands in it once, and the stacks refer to it by position:
+///
+/// ```text
+/// "secrets": [{ "reference": "{{resolve:secretsmanager:db}}", "region": "eu-west-1", "versions": ["a1b2"] }],
+/// "stacks": { "Shop": { "objects": { "<S3 key>": "<version id>" }, "secrets": [0] } }
+/// ```
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {
+    /// The `EXAMINATION_VERSION` of the scrub that has written the document.
     examiner: u64,
     region: Region,
     runs_until: Timestamp,

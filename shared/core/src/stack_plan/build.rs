@@ -200,6 +200,7 @@ struct ComparableProperties<'r> {
 pub(super) struct Action {
     pub provider: ProviderKind,
     pub operation: Operation,
+    /// What causes an update or a replacement, usually the changed properties. It is empty for a create.
     pub why: Vec<String>,
 }
 
@@ -235,6 +236,7 @@ fn warning_of_type(step: &Step) -> Option<String> {
 /// Warns that a step may reuse a resource that an earlier deploy failed to delete. `delete` is the delete step of that resource.
 fn warning_about_reused_leftover(delete: &Step, applies: &[Step]) -> Option<String> {
     let state = delete.before.as_ref()?;
+    // The warning is only for a pending delete, and not for the remains of a failed create (a tainted resource).
     if !delete.is_pending_delete() || Taint::from_state(state).is_some() {
         return None;
     }
@@ -330,6 +332,10 @@ impl Planner<'_> {
     }
 
     /// Plans the step of a resource, if it needs one. `dependencies` are all in the resource's own stack.
+    ///
+    /// It evaluates and checks the properties, and brings them into the form of the record. A rollback may then reuse
+    /// an earlier resource. Otherwise the comparison with the record gives the operation, and tells whether an update
+    /// may still turn into a replacement.
     fn plan_resource(
         &self,
         address: &ResourceAddress,
@@ -340,7 +346,10 @@ impl Planner<'_> {
         let type_name = &resource.type_name;
         let properties = &resource.properties;
         let schema = &*schema_of(type_name)?;
-        let state_of_same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
+        // If the template has changed the type at this address, the recorded state says nothing about the new type's
+        // provider, stack or snapshot. So those questions use `state_of_same_type`, and all others use `state`.
+        let state = self.record.view(address);
+        let state_of_same_type = state.filter(|state| state.type_name() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: state_of_same_type });
         // The evaluation of the properties sets this cell if they use a value that an earlier step may change, such as
         // the response of a custom resource. So the likelihood of the previous resource has to be cleared first.
@@ -360,7 +369,6 @@ impl Planner<'_> {
         let uses_changing_value = self.planned_values.likelihood_of_used_values.get().is_some();
 
         let tags = self.tree.tags(&address.stack(), self.value_sources())?;
-        let state = self.record.view(address);
         let are_all_values_known = desired.unknown().is_none();
 
         let state_for_rollback = self.state_for_rollback(state);
@@ -537,7 +545,7 @@ impl Planner<'_> {
         let mut desired = evaluate();
 
         let needs_new_response = match &desired {
-            Ok(desired) => check_names(schema, desired).is_err() && are_all_secrets_attributes(desired),
+            Ok(desired) => check_names(schema, desired).is_err() && has_only_kept_secrets(desired),
             // The error of an `Fn::Split` that is applied to a secret has this detail.
             Err(error) => error.details().contains_key("delimiter"),
         };
@@ -586,6 +594,7 @@ impl Planner<'_> {
         };
 
         let earlier_state = earlier.state();
+        // A resource of another type cannot stand in for the one in the template.
         if earlier_state.type_name() != change.schema.type_name {
             return Ok(None);
         }
@@ -764,13 +773,14 @@ fn check_request_length(
         (Some(state), Operation::Update) => {
             Value::from(patch(schema, state.properties(), desired)).to_string().chars().count()
         }
+        // The other steps send no document that is known now.
         _ => 0,
     };
     check_length(type_name, length)
 }
 
 /// Whether every secret in the properties is an attribute of a resource that cdkd keeps in Secrets Manager.
-fn are_all_secrets_attributes(properties: &Node) -> bool {
+fn has_only_kept_secrets(properties: &Node) -> bool {
     properties.secrets().into_iter().all(|secret| is_kept_on_suspicion(secret) || is_kept_credential(secret))
 }
 
@@ -786,9 +796,9 @@ fn in_recorded_form(schema: &TypeSchema, properties: Node, tags: &Map<String, Va
 pub(crate) fn has_outdated_metadata(
     state: &ResourceState,
     resource: &Resource,
-    needs: &[ResourceAddress],
+    dependencies: &[ResourceAddress],
 ) -> bool {
-    !state.depends_on().eq(needs.iter())
+    !state.depends_on().eq(dependencies.iter())
         || state.deletion_policy() != resource.deletion_policy
         || state.update_replace_policy() != resource.update_replace_policy
         || state.failed_delete().is_some()

@@ -1,6 +1,18 @@
 //! Reads and writes the *record* of a stack: the object `state.json` in S3, which lists what is deployed. Every plan compares a
 //! template with this record. The format is shared with the separate npm tool `cdkd` (`docs/contributing/state-documents.md`).
 //!
+//! A small record looks like this:
+//!
+//! ```text
+//! {
+//!   "version": 9, "stackName": "Shop", "region": "eu-west-1",
+//!   "resources": { "Table": { "physicalId": "orders", "resourceType": "AWS::DynamoDB::Table", ... } },
+//!   "outputs": { "TableName": "orders", "Shop-Table": "orders" },
+//!   "exportNames": ["Shop-Table"],
+//!   "deploy": { "stackId": "arn:...", "deployed": true, ... }
+//! }
+//! ```
+//!
 //! A *root* is a stack that is not nested. A *revision* is the saved templates and settings of a deploy, and a deploy *publishes*
 //! when it makes its revision and outputs visible. A value in *stored form* has references instead of its secrets.
 //!
@@ -129,6 +141,8 @@ struct StoredDelete {
 
 /// A physical resource that a replacement left behind, or that AWS refused to delete. A later clean-up
 /// deletes it.
+///
+/// The journal stores this form, with the state in the field `row`. The record stores a `StoredDelete` instead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PendingDelete {
@@ -183,7 +197,8 @@ pub struct Deploy {
     /// Whether another tool has deployed the stack, and cdkd has published no revision since.
     #[serde(rename = "takenOver")]
     pub is_taken_over: bool,
-    /// By export, the digest of the value that the last successful deploy imported.
+    /// By export, the digest of the value that the last successful deploy imported. The graph of stacks marks an
+    /// import as stale by it. Records of earlier versions have only this field, and no `holds`.
     pub built_on: Map<String, Value>,
     /// Whether drift was accepted into the record since the last successful deploy. The next deploy then sets the
     /// values of the template again.
@@ -411,7 +426,7 @@ impl Record {
         self.resource_states().map(|(address, _)| address)
     }
 
-    /// Returns how many resources are on record.
+    /// Returns how many resources are on record. Unlike `is_empty`, this ignores the pending deletes.
     pub fn len(&self) -> usize {
         self.resources.get().map_or(0, IndexMap::len)
     }
@@ -602,6 +617,8 @@ fn check_version(document: &Map<String, Value>, newest_version: u64, key: &Recor
     }
 }
 
+/// Names a field of the wrong type. The lists have the fields with `Field::strict`, and `deploy`, which `is_usable`
+/// requires to be readable.
 fn check_field_types(document: &Map<String, Value>, key: &RecordKey) -> Result<()> {
     for field in ["resources", "outputs", "withdrawing", "deploy"] {
         if !matches!(document.get(field), None | Some(Value::Null | Value::Object(_))) {
@@ -643,6 +660,7 @@ fn damaged_error(key: &RecordKey, problem: &str) -> Error {
 }
 
 fn too_new_error(key: &RecordKey, version: u64, newest_version: u64) -> Error {
+    // Only the npm tool writes the versions after `CURRENT_VERSION`, up to `NEWEST_KNOWN_VERSION`.
     let hint = if version > NEWEST_KNOWN_VERSION {
         format!(
             "a newer tool has deployed this stack; upgrade cdkd with {}, and try again",
@@ -697,6 +715,7 @@ impl PendingDelete {
     /// example, a resource was replaced, and has since got its earlier physical resource back. No delete is needed
     /// then.
     pub fn is_in_use_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        // Unlike `is_same_resource`, `is_same` ignores the generation, so it finds a resource that has come back.
         if !crate::state::is_same(&self.state, state) {
             return false;
         }

@@ -112,6 +112,7 @@ impl<'l> Attempts<'l> {
             }
         }
 
+        // No retry leads back to `first`. So it stands alone, unless a later deploy has changed its stacks.
         if latest_in_stacks.is_some() {
             return Ok(None);
         }
@@ -154,6 +155,8 @@ impl<'l> Attempts<'l> {
             runs_before_last().filter(|run| run.at > previous.at && !self.contains(run)).collect();
         let mut attempts = vec![(previous, summary)];
         for run in possible_retries {
+            // A retry has either changed one of these stacks, or it has the same owner and lists a stack that
+            // `previous` has changed. Only the second test needs the summary.
             let has_changed_same_stacks = !run.changed.is_disjoint(&previous_stacks);
             if !has_changed_same_stacks && run.owner != previous.owner {
                 continue;
@@ -238,6 +241,8 @@ impl<'l> Attempts<'l> {
         let mut merged_run = LoggedRun::clone(last_run);
         let mut merged_summary = last_summary.clone();
 
+        // The earliest attempt comes last, so its values win. A stack that only an earlier attempt has is added only if
+        // that attempt has changed it.
         for (run, summary) in &self.earlier {
             merged_run.changed.extend(run.changed.iter().cloned());
             for stack in &summary.stacks {
@@ -391,7 +396,7 @@ impl<'l> Attempts<'l> {
     }
 
     /// Returns the earliest of the `earlier` attempts that has changed an existing stack, and has not undone that
-    /// change.
+    /// change. A stack counts as existing only if it had a revision. `save-state` asks this at the end of a deploy.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -449,7 +454,7 @@ fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<Re
         summary.keys().into_iter().filter(|key| named.includes(key)).collect();
     let mut consumers = producers.clone();
 
-    // Grow both sets until neither changes.
+    // Both sets grow until neither changes. They are kept apart, so that the other consumers of a producer stay out.
     loop {
         let count_before = producers.len() + consumers.len();
 

@@ -3,6 +3,7 @@
 //!
 //! A *revision* is the templates and settings with which a stack was deployed. Each history entry says which
 //! revision its run has found (`before`), and which one it was to deploy. Its `occasion` is the kind of that run.
+//! The live and the wanted revision are given the type `Before` too, so that all three can be compared.
 
 use std::collections::BTreeSet;
 
@@ -65,6 +66,13 @@ pub async fn live_commit<R: LogReader>(
 
 /// Returns the partial deploys, the newest first. Deploys that are still running are included.
 ///
+/// A run without a completion marker is still no partial deploy in these cases:
+///
+/// - It is a redeploy, or complete runs have since changed each stack that it has changed. The log alone shows that.
+/// - Its histories show that it was complete after all (`is_complete`).
+/// - Later deploys have made up for it, even if they found nothing to change (`is_covered_by_later_deploys`).
+/// - None of its changes is live, or none is missing (`as_partial_deploy`).
+///
 /// # Errors
 /// Returns the errors of the reader.
 pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<PartialDeploy>, R::Error> {
@@ -105,6 +113,7 @@ fn entry_of_run<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> Option<
 }
 
 /// Whether a complete run has changed the stack since `run`. Runs that only repeat its stored templates do not count.
+/// The entry of `run` itself does not match, because the callers ask only about runs without a completion marker.
 fn has_complete_run_since(stack: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
     let entries = entries_since(stack, run, log).iter();
     let mut without_repeats =

@@ -63,8 +63,8 @@ pub(crate) struct MoveBack<'s> {
 }
 
 impl MoveBack<'_> {
-    /// Returns why the move is impossible, if the resource is a pending delete. The general obstacles of moves are
-    /// checked elsewhere.
+    /// Returns why the move is impossible, if the resource is a pending delete. The caller in `run::moves` also
+    /// checks the obstacles that apply to any move.
     pub fn obstacle(&self) -> Option<String> {
         if !self.from.is_pending {
             return None;
@@ -106,6 +106,7 @@ pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBa
             let position = misplaced.iter().position(|candidate| {
                 candidate.identity == *identity && target.can_take_back(candidate, address)
             });
+            // If no restored stack has the resource, there is nothing to move, and the plan of the stack deals with it.
             let Some(position) = position else { continue };
             let from = misplaced.remove(position);
 
@@ -125,7 +126,7 @@ pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBa
 }
 
 /// Returns the resources of the restored stacks that are not at their earlier addresses. Live resources come before
-/// pending deletes.
+/// pending deletes, so that `moves_back`, which takes the first match, prefers them.
 fn misplaced_resources<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<Misplaced<'s>> {
     let mut live = Vec::new();
     let mut pending = Vec::new();

@@ -34,6 +34,15 @@ use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
 
 /// The target deploy of a rollback, and the other facts that decide which stacks take part.
+///
+/// `read-assembly` uses it in this order:
+///
+/// 1. `stacks_created_after_point` and `includes_created_stack` find the newer stacks that join.
+/// 2. `candidates` lists the stacks that may go back.
+/// 3. For each of them, `entries_to_undo`, `exclusion_warning` and `revision` say whether it does, and to what.
+/// 4. `check_app` refuses the deploy of another app.
+/// 5. `missing_partners` and `missing_sources` find the further stacks that moves need.
+/// 6. `check_has_earlier_deploy` refuses to undo a first deploy.
 pub struct RollbackScope<'a> {
     pub log: &'a Log,
     /// The target deploy.
@@ -48,7 +57,8 @@ pub struct RollbackScope<'a> {
     pub is_previous: bool,
     /// The stack names and the region that the user has given, if any.
     pub named: NamedStacks,
-    /// The name of the app in whose folder the command runs.
+    /// The name of the app in whose folder the command runs. It may differ from `summary.app`, the app of the target
+    /// deploy, and from `owning_app`, the app that has a stack now.
     pub app: Option<&'a str>,
 }
 
@@ -169,6 +179,7 @@ impl<'a> RollbackScope<'a> {
     /// deleted the history, so only the summary of `a` shows that the name was used before. `self.summary` is not
     /// enough. It merges all attempts, and the stack may have been destroyed between two of them.
     pub fn runs_that_may_show_predecessor(&self, creation: &EntryKey) -> Vec<&'a LoggedRun> {
+        // The run of the rollback point has itself created the present stack, so no earlier stack is looked for.
         if self.point.is_run_of(creation) {
             return Vec::new();
         }
@@ -456,6 +467,7 @@ impl<'a> RollbackScope<'a> {
         sources
     }
 
+    /// Whether no run has changed a stack since the rollback point. That includes a stack without a history.
     fn is_unchanged_since_point(&self, key: &RecordKey) -> bool {
         self.log.histories.get(key).is_none_or(|history| !self.point.has_changed(key, history))
     }
@@ -469,9 +481,11 @@ impl<'a> RollbackScope<'a> {
         let would_be_destroyed = |stack: &LoggedStack| {
             stacks.get(&stack.key()).is_some_and(|returning| returning.revision.is_none())
         };
-        let is_first_deploy = stacks.values().all(|stack| stack.revision.is_none())
-            && self.summary.stacks.iter().all(would_be_destroyed);
-        if !is_first_deploy || stacks.values().all(|stack| stack.record.is_new()) {
+        let restores_no_revision = stacks.values().all(|stack| stack.revision.is_none());
+        let destroys_whole_target = self.summary.stacks.iter().all(would_be_destroyed);
+        let is_first_deploy = restores_no_revision && destroys_whole_target;
+        let was_never_deployed = stacks.values().all(|stack| stack.record.is_new());
+        if !is_first_deploy || was_never_deployed {
             return Ok(());
         }
 
