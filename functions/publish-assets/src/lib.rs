@@ -73,13 +73,14 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     check_not_dry_run(run)?;
 
     // Several stacks may need the same asset, and `merge_stack_assets` lists it only once. `needed_by_stack` remembers
-    // who needs what, so that a failed asset stops only those stacks. The result is `None` if there are no stacks.
+    // who needs what, so that a failed asset stops only those stacks.
     let documents = &invocation.runs.documents(run);
     let reads = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
     let lists = try_concurrently(MAX_CONCURRENT_LIST_READS, reads).await?;
     let needed_by_stack: Vec<BTreeSet<Address>> =
         lists.iter().map(|list| addresses(&invocation, &list.assets)).collect();
     let Some((upload, assets)) = merge_stack_assets(lists)? else {
+        // The payload names no stacks.
         return respond(&Response { done: true, ..Response::default() });
     };
 
@@ -103,6 +104,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let (missing_files, missing_images) =
         futures::join!(publishing.missing_files(jobs), images.missing(&assets.images));
     let missing_count = missing_files.len() + missing_images.len();
+    // The assets that have failed so far are not among the missing ones.
     let failed_before_publishing = publishing.failed.borrow().len();
 
     publishing.wait_for_deletions().await;
@@ -243,7 +245,8 @@ pub(crate) struct Publishing<'a> {
     margin: Duration,
     /// How many assets this invocation has published.
     published: Cell<usize>,
-    /// Why assets could not be published. Several may have the same error.
+    /// Why assets could not be published. Assets that fail for their bucket or repository share one `Rc`, by which
+    /// `distinct_errors` reports that error only once.
     failed: RefCell<BTreeMap<Address, Rc<Error>>>,
     /// The buckets and repositories that refuse every asset, each with its error.
     unusable_storages: RefCell<BTreeMap<String, Rc<Error>>>,

@@ -71,6 +71,8 @@ pub(crate) fn plan_job<'a>(
             return Err(invalid_asset(file, "is a file, but is to be published as a folder"));
         }
         (FileTreeEntry::File(source_file), Packaging::File) => {
+            // A file has an `entry` if the assembly was uploaded as a zip. `check_method` refuses a compression that
+            // cdkd cannot read.
             if let Some(entry) = &source_file.entry {
                 check_method(entry)?;
                 wanted.crc32 = Some(entry.crc);
@@ -122,7 +124,8 @@ pub(crate) fn plan_job<'a>(
 }
 
 /// Describes one file of the zip to publish. A file from an uploaded zip is copied without compressing it again: if the
-/// zip tool left it uncompressed, it would not get smaller.
+/// zip tool left it uncompressed, it would not get smaller. A file that is an S3 object of its own has no known
+/// permissions, and is compressed while it is written.
 fn zip_item(name: String, source_file: &SourceFile) -> Result<Item<&SourceFile>> {
     let (mode, content) = match &source_file.entry {
         Some(entry) => {

@@ -115,6 +115,7 @@ impl<'a> Publishing<'a> {
     /// Writes several objects whose files are side by side in the zip.
     async fn write_group(&self, group: &Group<'_>, memory: &Semaphore) {
         let Group { span, jobs } = group;
+        // A group has at least one job, and `extent_in_zip` has found at least one file in each.
         let Some(SmallJob { job: first_job, .. }) = jobs.first() else { return };
         // All files of the group are in the same zip, so any of them says which S3 object to read.
         let Some(source) = source_files(&first_job.body).next() else { return };
@@ -210,6 +211,7 @@ impl<'a> Publishing<'a> {
         // transcoder of a large file is kept from one read to the next.
         let mut current_file: Option<Transcoder> = None;
         while let Some(read) = reads.next().await {
+            // The permit keeps the memory of this read reserved until its bytes are written.
             let (range, bytes, _permit) = read?;
             if self.is_out_of_time() {
                 return Err(Stop::OutOfTime);
@@ -227,6 +229,7 @@ impl<'a> Publishing<'a> {
                     current_file = Some(writer.begin_file(file_index, source).await?);
                 }
 
+                // The read with the start of a file comes before its other reads, and has created the transcoder.
                 let Some(transcoder) = &mut current_file else { continue };
                 writer.write_content(transcoder, source, content).await?;
 
@@ -397,6 +400,7 @@ fn build_in_memory(job: &Job<'_>, span: &Span, span_bytes: &[u8]) -> Result<Vec<
             for item in items {
                 let (header, entry) = archive.header(&item.name, item.mode, item.content)?;
                 body.extend_from_slice(&header);
+                // Every file of a small job is in the uploaded zip, and so has an entry.
                 if let Some(zip_entry) = &item.source.entry {
                     body.extend_from_slice(raw(zip_entry, bytes_from(item.source))?);
                 }
@@ -465,6 +469,7 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
 /// Splits one file into reads. `file_index` is its index among the files of the asset.
 pub(crate) fn split_into_reads(file_index: usize, file: &SourceFile) -> Vec<StreamRead<'_>> {
     let end = file.offset + file.len;
+    // An empty file gets one read too, because `write_body` begins and ends a file only in a read.
     let piece_count = file.len.div_ceil(BYTES_PER_READ).max(1);
     let read_of_piece = |number: u64| {
         let offset = file.offset + number * BYTES_PER_READ;

@@ -14,8 +14,9 @@ use cdkd_core::scrub::report::SECRET_IN_UPLOAD;
 use cdkd_core::text::quoted;
 use serde_json::{Value, json};
 
-/// Returns a warning for each upload from which one of the objects came, unless the upload is known to be gone. A real scrub
-/// also adds these uploads to the list.
+/// Returns a warning for each upload from which a template in `with_secrets` came, unless the upload is known to be
+/// gone. `with_secrets` has the objects in which the scrub has found secrets, and only the templates of runs among them
+/// count. A real scrub also adds the uploads to the list.
 pub(crate) async fn warnings(
     invocation: &Invocation,
     with_secrets: &[StoredObject],
@@ -77,6 +78,7 @@ async fn read_upload_address(invocation: &Invocation, run: &str) -> Result<Strin
 /// because this function's role may list only the installation's own buckets.
 async fn may_exist(invocation: &Invocation, address: &str) -> bool {
     let Some((bucket, key)) = address.trim_start_matches("s3://").split_once('/') else { return false };
+    // An upload is a zip or a folder, and a listing finds either.
     match invocation.aws.store.list(bucket, key).await {
         Ok(listed) => !listed.is_empty(),
         Err(_) => true,
@@ -97,6 +99,7 @@ fn list_key(invocation: &Invocation) -> String {
     format!("cdkd-scrub/{}/uploads.json", invocation.settings.prefix)
 }
 
+/// Reads the addresses from `{"formatVersion": 1, "uploads": ["s3://bucket/app.zip"]}`. A damaged list counts as empty.
 fn parse_list(body: &[u8]) -> BTreeSet<String> {
     let mut document: Value = serde_json::from_slice(body).unwrap_or_default();
     let uploads = document.get_mut("uploads").map(Value::take).unwrap_or_default();

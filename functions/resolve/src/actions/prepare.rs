@@ -18,7 +18,8 @@ use crate::rounds;
 use crate::rounds::verdict::survey_and_judge;
 use crate::write::Writer;
 
-/// Plans and checks a deploy, and adds it to the log of deploys. It changes no state record.
+/// Plans and checks a deploy, and adds it to the log of deploys. It changes no state record. `may_start_early` allows
+/// early creates: new stacks may then begin before the stacks that they depend on have ended.
 pub(crate) async fn deploy(
     reader: &Reader,
     writer: &Writer,
@@ -27,6 +28,7 @@ pub(crate) async fn deploy(
     may_start_early: bool,
 ) -> Result<PrepareResponse> {
     let config = reader.config(run).await?;
+    // A `View` reads the exports and outputs of other stacks.
     let view = reader.view_ahead_of_run(run, config.deploy()?);
     let plan = Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await?;
     let unchanged = Box::pin(rounds::run::find_unchanged_stacks(reader, run, &plan, stacks)).await;
@@ -74,6 +76,7 @@ pub(crate) async fn destroy(
     // No stack of a destroy takes the name of an export from another stack.
     let no_dropped_exports = DroppedExports::new();
     let prepared = Prepared {
+        // These are the `ETag`s of cdkd's own locks, which later searches for consumers need not read.
         locks: reader.known_locks(run),
         moves: plan.moves.decided,
         ..Prepared::new(&run.execution, &no_dropped_exports, prepared_stacks)

@@ -52,12 +52,14 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
     input.insert("Description".into(), group["GroupDescription"].clone());
     let created_group = ec2::create(calls, &KIND, input, group)?;
     let id = text(&created_group, "groupId");
+    // With `created_id`, the following calls are repeated while EC2 does not know the new group yet.
     calls.created_id = Some(id.to_owned());
     add_rules(calls, "AuthorizeSecurityGroupIngress", id, &ingress)?;
     if !outbound_rules(group).is_empty() {
         revoke_default_rules(calls, id)?;
-        // A repeated create has just revoked a default rule that the first try added for the template. In one request
-        // with the other rules, EC2 would refuse to add it again, because those rules are duplicates.
+        // The template may want a default rule too, which gets a request of its own. In a repeated create, the call
+        // above has just revoked that rule, while the other rules still exist. EC2 would refuse a request with all of
+        // them as a duplicate, and the default rule would be missing.
         add_rules(calls, "AuthorizeSecurityGroupEgress", id, &default_egress)?;
         add_rules(calls, "AuthorizeSecurityGroupEgress", id, &other_egress)?;
     }
@@ -204,7 +206,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     update_tags(calls, change)
 }
 
-/// Whether the rules of a group can be changed by direct calls.
+/// Whether the rules of a group can be changed by direct calls, which is so if `permission` can convert them.
 fn has_only_supported_rules(group: &Value) -> bool {
     DIRECTIONS.iter().all(|direction| permissions(&items(group, direction.property)).is_ok())
 }
@@ -332,8 +334,8 @@ fn permissions(rules: &[Value]) -> OrStop<Vec<Value>> {
 pub(super) fn permission(rule: &Value) -> OrStop<Value> {
     let mut permission = pick(rule, &["FromPort", "IpProtocol", "ToPort"]);
     // A peer is the source or destination of the traffic. Each entry has the property of a rule, the list in the
-    // permission, and the parameter in that list's item. For example, `"CidrIp": X` becomes `"IpRanges": [{"CidrIp":
-    // X}]`.
+    // permission, and the parameter in that list's item. For example, `"CidrIp": X` becomes
+    // `"IpRanges": [{"CidrIp": X}]`.
     let peers = [
         ("CidrIp", "IpRanges", "CidrIp"),
         ("CidrIpv6", "Ipv6Ranges", "CidrIpv6"),

@@ -58,7 +58,8 @@ pub enum Kind {
     Record(RecordKey),
     /// A record of format version 1, whose key `{prefix}/{stack}/state.json` does not contain the region.
     OldRecord(StackName),
-    /// The template of a deploy that failed, or one that an earlier version of cdkd has kept.
+    /// The template of a deploy that failed, or one that an earlier version of cdkd has kept. All other objects in
+    /// `cdkd-templates` but the revisions count as this too, such as the entries of the history.
     Template(RecordKey),
     Revision(RecordKey),
     /// An object of the journal of a run.
@@ -78,6 +79,17 @@ pub enum Kind {
 
 impl Kind {
     /// Tells what an object is by its key. Returns `None` for locks and anything else that is not examined.
+    ///
+    /// ```text
+    /// {prefix}/Web/eu-west-1/state.json                              Record
+    /// {prefix}/_index/eu-west-1/exports.json                         Index
+    /// cdkd-templates/{prefix}/Web/eu-west-1/template.json            Template
+    /// cdkd-templates/{prefix}/Web/eu-west-1/revisions/{digest}.json  Revision
+    /// cdkd-journal/{prefix}/Web/eu-west-1/0000000001                 Journal
+    /// cdkd-drift/{prefix}/Web/eu-west-1/observed.json                Observed
+    /// runs/{run}/Web/eu-west-1/plan.json                             StackOfRun
+    /// runs/{run}/result.json                                         Run
+    /// ```
     pub fn classify(key: &str, prefix: &str) -> Option<Self> {
         if let Some(rest) = key.strip_prefix("runs/") {
             return Self::classify_in_run(rest);
@@ -121,6 +133,7 @@ impl Kind {
             // The scrub's own documents are skipped. So are the timeline and the progress, which have only names, types
             // and times.
             [_, "scrub", ..] | [_, TIMELINE] | [_, _, _, Progress::NAME] => None,
+            // For example, `{run}/templates/eu-west-1/Api.json`. Here the region comes before the stack.
             [_, "templates" | "rewritten", region, template] => {
                 let stack = RecordKey::parse(template.strip_suffix(".json")?, region).ok()?;
                 Some(Self::StackOfRun { run, stack })
@@ -129,7 +142,7 @@ impl Kind {
             [_, stack, region, _, ..] => {
                 RecordKey::parse(stack, region).ok().map(|stack| Self::StackOfRun { run, stack })
             }
-            // For example, `{run}/result.json`.
+            // For example, `{run}/result.json` or `{run}/drift/report.json`.
             [_, _] | [_, "adopted" | "deployed" | "drift", _] => Some(Self::Run(run)),
             _ => None,
         }
@@ -339,6 +352,7 @@ fn mark_known_objects(
 /// Sets `known` on the documents of runs that an earlier scrub has examined. These documents are the objects without a
 /// version. They never change, so the time of their write tells whether they were examined.
 fn mark_known_documents_of_runs(objects: &mut [StoredObject], clean: &BTreeMap<Region, CleanStacks>) {
+    // Only the document of the installation's own region has `runs_until`, and the maximum finds it there.
     let examined_until = clean.values().map(|in_region| in_region.runs_until).max().unwrap_or_default();
     for object in objects.iter_mut().filter(|object| object.version.is_none()) {
         object.known = object.modified < examined_until;
@@ -352,6 +366,7 @@ fn unmark_current_deploy(objects: &mut [StoredObject]) {
     let keys_of_earlier_deploys =
         objects_of_earlier_deploys(current.map(|object| (object.key.as_str(), object.modified)));
 
+    // The objects without a version are documents of runs, and keep their mark.
     for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
         if !keys_of_earlier_deploys.contains(&object.key) {
             object.known = false;

@@ -14,7 +14,8 @@ use super::chance::{
 };
 use super::dynamic_reference::HEAD;
 
-/// What the key and the value of a field say about it.
+/// What the key and the value of a field say about it. The variants are ordered by sensitivity, on which
+/// `classify_value` relies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FieldKind {
     /// Nothing points to a credential, as with a region or a host name.
@@ -114,6 +115,7 @@ impl FieldKind {
         if let Some((_, url)) = item.split_once("://") {
             return Self::classify_url(key, url, is_address(item));
         }
+        // `is_address` accepts what only says where something is, such as an ARN, a host or a network.
         if is_address(item) || !may_be_generated(item) {
             return Self::Setting;
         }
@@ -164,13 +166,13 @@ fn has_password_before_host(text: &str) -> bool {
     }
 
     // Without a scheme, `owner:ops@example.com` may as well be a label and a mail address. So the text then counts only
-    // if the password looks generated, or in the form of a database driver: `user:pw@tcp(host)` or
-    // `jdbc:oracle:thin:user/pw@host`.
+    // if the password has letters and digits and at least eight characters, or in the form of a database driver:
+    // `user:pw@tcp(host)` or `jdbc:oracle:thin:user/pw@host`.
     let is_oracle_login = user == "jdbc" && password.contains('/');
     let is_for_driver = is_oracle_login || host.starts_with("tcp(");
-    let is_generated =
+    let has_letters_and_digits =
         password.contains(char::is_alphabetic) && password.contains(char::is_numeric) && password.len() >= 8;
-    after_scheme.is_some() || is_for_driver || is_generated
+    after_scheme.is_some() || is_for_driver || has_letters_and_digits
 }
 
 /// Whether a text has a pair such as `Password=…`, or is a URL with a query parameter such as `sig=…`.

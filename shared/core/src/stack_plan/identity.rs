@@ -21,7 +21,8 @@ use crate::{json, provider, schema};
 pub struct ResourceIdentity {
     /// The resource type, or the one name for several types that `kind_of` returns.
     pub kind: String,
-    /// The physical id, or the values of the identifying properties with `|` between them.
+    /// The physical id, or the values of the identifying properties with `|` between them. A parent that the identifier
+    /// lacks comes first. For example, the inline policy `Grants` of the role `api` has the name `grants|api`.
     pub name: String,
 }
 
@@ -42,7 +43,8 @@ pub(crate) fn is_other_type_of(
 }
 
 impl ResourceIdentity {
-    /// Returns the identity of a resource, or `None` if it is known only after the resource is created.
+    /// Returns the identity of a resource, or `None` if it is known only after the resource is created. `identifier` is
+    /// its physical id, if that is known. It is used only if the properties do not identify the resource.
     pub fn from_properties(
         type_name: &ResourceType,
         identifier: Option<&PhysicalId>,
@@ -79,7 +81,8 @@ impl ResourceIdentity {
         is_of_iam(&self.kind)
     }
 
-    /// See [`crate::resource_types::IdentityFacts::is_attachment`].
+    /// Whether the resource is only a setting of another one: see
+    /// [`crate::resource_types::IdentityFacts::is_attachment`].
     pub fn is_attachment(&self) -> bool {
         facts(&self.kind).identity.is_attachment
     }
@@ -116,7 +119,8 @@ pub(crate) fn physical_resources(address: &ResourceAddress, state: &ResourceStat
 
     let mut resources = Vec::new();
     for (type_name, identifier) in provider::identifiers(state) {
-        // Handlers may give several custom resources the same physical id, and delete each of them.
+        // Handlers may give several custom resources the same physical id, and delete each of them. So the address is
+        // a part of the identity.
         let distinct_identifier = if schema::is_custom(&type_name) {
             format!("{address}|{identifier}")
         } else {
@@ -140,6 +144,7 @@ pub(crate) fn physical_resources(address: &ResourceAddress, state: &ResourceStat
 pub struct Described {
     pub identity: ResourceIdentity,
     pub type_name: ResourceType,
+    /// This is `None` if the properties do not determine the identifier, but are enough for the identity.
     pub identifier: Option<PhysicalId>,
     pub properties: Value,
 }

@@ -7,7 +7,8 @@
 //! resource, which is another reason why it must have the values that are live in AWS.
 //!
 //! If no template can express the live values, `before_update` and `before_delete` return the reason as their error,
-//! and no temporary stack is used. `lifecycle/temporary_stack.rs` calls both.
+//! and no temporary stack is used. `lifecycle/temporary_stack.rs` calls both. `properties_with_placeholders` also
+//! serves the release of a stack, and the provider for resources with a stack of their own.
 //!
 //! A *placeholder* here is a recorded text that CloudFormation would not resolve to the real value, such as a mask. A property is
 //! *withheld* if its live value must stay out of the template, for example because it may be a secret.
@@ -53,12 +54,19 @@ fn has_placeholder(node: &Node, template_properties: &Value) -> bool {
         Node::Map(members) => members.values().any(|member| has_placeholder(member, template_properties)),
         Node::List(items) => items.iter().any(|item| has_placeholder(item, template_properties)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
+            // CloudFormation would resolve a plain text that looks like a dynamic reference.
             Piece::Plain(plain) => plain.contains(HEAD) || has_mask(plain, template_properties),
-            Piece::Secret(secret) => secret.token.contains(MASK) || *secret != Secret::own(&secret.token),
+            Piece::Secret(secret) => !is_resolvable_by_cloudformation(secret),
             Piece::Unknown(_) => true,
         }),
         _ => false,
     }
+}
+
+/// Whether the dynamic reference of a secret is all that it takes to read it. That is not so for a secret that AWS has
+/// generated, or one that has to be read in another account or region.
+fn is_resolvable_by_cloudformation(secret: &Secret) -> bool {
+    !secret.token.contains(MASK) && *secret == Secret::own(&secret.token)
 }
 
 /// Whether a recorded text has asterisks that the app has not written.
@@ -85,6 +93,7 @@ pub(crate) fn before_update(
     desired: &Value,
     live: &Value,
 ) -> Result<LiveProperties, String> {
+    // A text that was set outside of the app goes into the template only if it looks like a setting.
     let model = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings);
     let mut import = model.properties();
 
@@ -120,9 +129,9 @@ pub(crate) fn before_update(
         // A property that is marked as drifted may still be intact, for example after a failed delete. The import needs
         // no change if the read confirms the desired value. But a read confirms nothing after a failed update, or for a
         // property that the template does not set, so there the two values have to be equal or both empty.
-        let may_differ = was_attempted || desired.get(name).is_none() || unconfirmed.contains(name);
+        let is_confirmed = !was_attempted && desired.get(name).is_some() && !unconfirmed.contains(name);
         let are_both_empty = is_nothing(&live[name]) && is_nothing(&desired[name]);
-        if !may_differ || are_both_empty || loosely_equal(&live[name], &desired[name]) {
+        if is_confirmed || are_both_empty || loosely_equal(&live[name], &desired[name]) {
             continue;
         }
         // From here on, the live value may differ from the desired one, and the update has to set the property. For a

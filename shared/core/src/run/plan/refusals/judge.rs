@@ -82,6 +82,7 @@ impl Verdict {
         let leading_of_same_kind =
             self.refusals.iter().take_while(|refusal| refusal.stack.is_some() == is_about_stack);
         let errors = leading_of_same_kind.map(|refusal| refusal.error.clone()).collect();
+        // `combine_errors` also merges the lists of consumers, and the commands that destroy them.
         if is_about_stack { scan::combine_errors(errors) } else { Error::all(errors) }
     }
 
@@ -119,7 +120,8 @@ pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
 }
 
 /// Demands an approval if a deploy takes stacks from the apps that own them. The records alone show that, so this
-/// check runs before assets are published, locks are taken or a plan is made.
+/// check runs before assets are published, locks are taken or a plan is made. It is no part of `judge`: the function
+/// `read-assembly` calls it if the input has `keep_owners`.
 pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
     let mut stacks_changing_owner = Vec::new();
     for (key, record) in records {
@@ -128,7 +130,8 @@ pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
         };
         let Some(stack) = stacks.iter().find(|stack| stack.key() == *key) else { continue };
 
-        if stack.app.as_ref().is_none_or(|app| app.name != owner.name) {
+        let has_same_owner = stack.app.as_ref().is_some_and(|app| app.name == owner.name);
+        if !has_same_owner {
             stacks_changing_owner.push(key.stack.to_string());
         }
     }
@@ -164,6 +167,7 @@ impl Judge<'_> {
     /// Runs the checks that only a deploy needs, and fills in `Verdict::stacks`.
     fn check_deploy_stacks(&mut self, task: &DeployTask) {
         let plan = self.plan;
+        // A dry run has noted the errors with which a real deploy would have failed before planning.
         self.verdict.refuse(task.refusals_as_errors());
         self.verdict.refuse(plan.refusals_of_protected_stacks());
         self.verdict.refuse(plan.refusals_of_lost_parameters());
@@ -174,6 +178,7 @@ impl Judge<'_> {
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
 
         self.check_moves_of_leaving_stacks();
+        // The *basis* of a stack is what its plan was made from. A saved plan is valid only while that is unchanged.
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
             self.verdict.refuse(check_bases(approved, &plan.bases(self.external)).err());
         }
@@ -189,6 +194,7 @@ impl Judge<'_> {
             }
             prepared.follows_permissions = after_permissions.contains(stack.key());
 
+            // This check also fills in the part of `prepared` about exports.
             let errors = plan.check_consumers(deployment, self.external, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
             self.verdict.refuse_stack(stack.key(), check_side_effects(task, deployment).err());
@@ -286,6 +292,7 @@ impl Judge<'_> {
         });
 
         self.verdict.refuse(scan::combine_errors(importer_errors.collect()).err());
+        // A dry run has noted the errors for the locks that a real destroy would not get.
         self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
         for stack in deleted_stacks {
             self.check_moves_of_destroyed_stack(stack);
@@ -502,7 +509,7 @@ impl RunPlan<'_> {
     }
 
     /// Refuses to remove a stack with termination protection (requirement P13). The source stack of a move is checked
-    /// with the moves.
+    /// with the moves, and so this tests for `Leaving` rather than with `leaves`.
     fn refusal_if_protected(&self, stack: &StackPlan) -> Option<Error> {
         if stack.reason() != StackReason::Leaving {
             return None;
@@ -538,7 +545,8 @@ fn stacks_after_permission_changes(plan: &RunPlan<'_>) -> BTreeSet<RecordKey> {
     order.dependents(changing_permissions.map(StackPlan::key))
 }
 
-/// Refuses a plan that does more than its command asks for. Each of the checks passes for other kinds of run.
+/// Refuses a plan that does more than its command asks for. Each method of `stack` finds out by itself whether it
+/// applies to this kind of run, and passes otherwise.
 fn check_side_effects(task: &DeployTask, deployment: &Deployment) -> Result<()> {
     let Deployment { stack, planned } = deployment;
 
