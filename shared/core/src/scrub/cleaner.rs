@@ -501,14 +501,26 @@ impl<'c> Cleaner<'c> {
 
     /// Whether the current property, or a part of it, is fixed when the resource is created, or says how a secret is generated.
     fn is_create_only(&self, schema: &TypeSchema) -> bool {
-        // The path is like `resources.Db.properties.Password`, and the schema knows only what follows `properties`.
-        let after_properties =
-            self.path.iter().rposition(|segment| segment == "properties").map_or(0, |index| index + 1);
-        let path = PropertyPath::new(self.path.get(after_properties..).unwrap_or_default().iter().cloned());
-
+        let path = property_path(&self.path);
         let may_replace = schema.is_create_only(&path) || schema.is_conditional_create_only(&path);
         may_replace || facts(&schema.type_name).update.generator == Some(path.top())
     }
+}
+
+/// Returns the part of a path like `resources.Db.properties.Password` that follows `properties`, which is what the
+/// schema knows. A value may have such a key too, as a JSON schema has, so the first one counts.
+fn property_path(path: &[String]) -> PropertyPath {
+    let mut rest = path;
+    // A logical id may also be `properties`.
+    if let [section, _logical_id, fields @ ..] = path
+        && section == "resources"
+    {
+        rest = fields;
+    }
+
+    let after_properties =
+        rest.iter().position(|segment| segment == "properties").map_or(0, |index| index + 1);
+    PropertyPath::new(rest.iter().skip(after_properties).cloned())
 }
 
 /// The part of a stored text that corresponds to one piece of the template's text.
@@ -547,4 +559,19 @@ fn prefixes(text: &str) -> impl Iterator<Item = &str> {
 
 fn prefix_equal_to<'t>(text: &'t str, expected: &str) -> Option<&'t str> {
     text.get(..expected.len()).filter(|prefix| *prefix == expected)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_called_properties_does_not_hide_its_property() {
+        for path in
+            ["resources.Model.properties.Schema.properties.pin", "resources.properties.properties.Schema"]
+        {
+            let segments: Vec<String> = path.split('.').map(str::to_owned).collect();
+            assert_eq!(property_path(&segments).top(), "Schema");
+        }
+    }
 }
