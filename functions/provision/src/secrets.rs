@@ -7,6 +7,12 @@
 //! cdkd cannot recognize it. So AWS messages are then hidden entirely, and most properties of the affected *models* (a
 //! resource's properties as AWS returns them) are masked.
 //!
+//! A secret can be masked only after it has been read. Three methods read secrets just for that purpose:
+//!
+//! - `recognize` reads those in the recorded properties of a resource.
+//! - `read_secrets_of_earlier_call` reads those that an earlier invocation has sent.
+//! - `read_secrets_of_handler` reads those whose references go to the handler of a custom resource.
+//!
 //! A `Node` is a JSON-like value in which secrets are still references. A `SecretFlow` says which secrets can have
 //! reached a resource. Its field `given` has the secrets that were sent to the resource.
 
@@ -170,6 +176,7 @@ impl Secrets {
     ) -> Result<Value> {
         // An unreadable secret cannot be found in the data, so all values are masked. That is not needed if the handler
         // has set `NoEcho`, because the reader then conceals the whole response.
+        // Unlike `mask_model`, this test does not look at `properties_with_unreadable_secret`.
         let has_received_secrets = !flow.given.is_empty();
         let may_contain_unreadable_secret = self.has_sent_unreadable_secret.get() && has_received_secrets;
         let is_no_echo = data.get(NO_ECHO).is_some();
@@ -186,10 +193,11 @@ impl Secrets {
     pub fn mask_model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
         let recorded_properties =
             self.properties_with_unreadable_secret.borrow().get(type_name).cloned().unwrap_or_default();
-        let has_unreadable_secret = self.has_sent_unreadable_secret.get() || !recorded_properties.is_empty();
+        let may_type_have_unreadable_secret =
+            self.has_sent_unreadable_secret.get() || !recorded_properties.is_empty();
         // A resource to which no secret was sent cannot repeat the unreadable secret.
         let has_received_secrets = !flow.given.is_empty();
-        if has_unreadable_secret && has_received_secrets {
+        if may_type_have_unreadable_secret && has_received_secrets {
             return mask_all_but_identifiers(model, type_name, &recorded_properties);
         }
         self.reader.redactor_for(flow).value(model, None)

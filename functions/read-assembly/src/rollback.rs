@@ -14,7 +14,7 @@
 //! A deploy may have taken several runs, for example two that failed and a third that succeeded. If incomplete runs on
 //! the same stacks came directly before the target, they and the target are *attempts*, and count as one run.
 //!
-//! Start at `read_stacks`. This file only reads: the core's `RollbackScope` makes the decisions.
+//! Start at `read_stacks`. This file writes nothing to AWS, and asks the core's `RollbackScope` for most decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +67,9 @@ pub(crate) async fn report_of_alarm_rollback(invocation: &Invocation, run: &Run)
     }
     match invocation.runs.documents(run).read_own::<RollbackReport>().await? {
         Some(RollbackReport { error: Some(cause), .. }) => Err(cause.to_error()),
-        report => Ok(report.as_ref().map(RollbackReport::hint)),
+        Some(report) => Ok(Some(report.hint())),
+        // An ordinary rollback may have such a name too, but it has no report.
+        None => Ok(None),
     }
 }
 
@@ -241,7 +243,9 @@ async fn select_stacks(
     let mut warnings = scope.warnings_of_unnamed_stacks();
     for (key, decision) in try_concurrently(IN_FLIGHT, decisions).await? {
         match decision {
-            StackDecision::RollBack(stack) => drop(stacks.insert(key.clone(), *stack)),
+            StackDecision::RollBack(stack) => {
+                stacks.insert(key.clone(), *stack);
+            }
             StackDecision::Excluded(warning) => warnings.push(warning),
             StackDecision::Unchanged => {}
         }
@@ -384,6 +388,7 @@ async fn had_predecessor(
     key: &RecordKey,
     creation: &EntryKey,
 ) -> Result<bool> {
+    // The runs come newest first, and the first whose summary tells anything about the stack decides.
     for runs in scope.runs_that_may_show_predecessor(creation).chunks(IN_FLIGHT) {
         let reads = runs.iter().map(|run| async move {
             Ok::<_, Error>(scope.existed_according_to(key, run, &invocation.state.summary(run).await?))

@@ -5,7 +5,8 @@
 //! Only the locks decide which stacks are unlocked: a lock has to name the execution. The run's documents in the runs
 //! bucket cannot be relied on here. The run may have failed because somebody changed a document, and a failed step
 //! returns no digests. So `ignore_if_changed` turns a changed document into `None`, and the `read_own` methods read a
-//! document of this execution without checking a digest.
+//! document of this execution without checking a digest. They return `None` for a missing document, and `flatten`
+//! merges the two cases.
 //!
 //! `Keep` says what is written to a record before the stack is unlocked:
 //!
@@ -166,6 +167,7 @@ pub(crate) async fn end_stack(
     let report = StackReport { warnings, error: cause, ..report };
 
     let summary = StackSummary::new(&key, state.outcome());
+    // After a failure, it is not certain that no handler of a custom resource was called.
     let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
     let stack = documents.write_of(&stack, &ended).await?;
     Ok(EndedStack { summary: ended.summary, stack, error })
@@ -294,9 +296,9 @@ pub(crate) async fn close_unfinished(
 /// Writes the actual state of the stack to its records, or deletes the records if a first deploy has left nothing
 /// behind. After a deploy, this also deletes unused revisions, and notes a failure in the stack's history.
 async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
-    // `session.found` is the journal as this invocation found it. `read_records_checking_absence` returns the records with the
-    // changes of that journal applied, so saving them is all that `Keep::Journal` needs. `failed_state` is `None` if no
-    // failed deploy has to be recorded.
+    // `read_records_checking_absence` returns the records with the changes of `session.found_journal` applied. So
+    // saving them is all that `Keep::Journal` needs, and a journal without changes needs nothing. `failed_state` is
+    // `None` if no failed deploy has to be recorded.
     let failed_state = match keep {
         Keep::Journal if session.found_journal.changes.is_empty() => return Ok(()),
         Keep::Journal => return session.read_records_checking_absence().await?.save().await.map(drop),

@@ -66,8 +66,10 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
     let keys = stacks_by_execution.remove(&execution).unwrap_or_default();
     let swept = match Run::from_execution(&execution) {
         Some(run) => sweep_run(invocation, &run, &ended.status, &keys).await,
+        // The execution does not belong to one of cdkd's state machines.
         None => Ok(0),
     };
+    // A lock that could not be read fails the sweep only now, after the other stacks have been dealt with.
     Error::first(errors)?;
     Ok(Swept { swept: swept?, status: Some(ended.status) })
 }
@@ -110,6 +112,7 @@ async fn read_locks(invocation: &Invocation, holder: Holder<'_>) -> Result<Locks
     for (key, lock) in keys.into_iter().zip(locks) {
         match lock {
             Ok(lock) => {
+                // The lock has gone since the listing, or belongs to another tool, whose locks name no execution.
                 let Some(execution) = lock.as_ref().and_then(|lock| lock.execution()) else { continue };
                 let is_wanted = match holder {
                     Holder::Execution(wanted) => execution == wanted,
@@ -183,7 +186,8 @@ async fn sweep_run(
     // The run's document names all of its stacks, also those without a lock. They belong in the result, and
     // `tidy` has to delete the responses that their custom resources have left in S3.
     let config = config_if_readable(invocation, run).await?;
-    if config.is_none() && locked_stacks.is_empty() {
+    let has_no_known_stacks = config.is_none() && locked_stacks.is_empty();
+    if has_no_known_stacks {
         return Ok(0);
     }
 

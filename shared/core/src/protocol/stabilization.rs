@@ -2,6 +2,7 @@
 //!
 //! A run does not wait until a new `CloudFront` distribution has reached all edge locations. Instead it writes a [`StabilizingStack`]
 //! to the state bucket. A scheduled job later polls the Cloud Control requests in it, and [`stabilization_of`] interprets the responses.
+//! A deploy uses that function too, when it polls the request of an earlier call.
 
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +59,7 @@ impl StabilizingStack {
         Some(Self { stack: key.stack.to_string(), region: key.region.to_string(), resources })
     }
 
+    /// Returns the key of this document in the state bucket, such as `cdkd-settling/cdkd/us-east-1/Web.json`.
     pub fn key(&self, prefix: &str) -> String {
         format!("{}{}/{}.json", folder(prefix), self.region, self.stack)
     }

@@ -22,7 +22,10 @@ pub const CANNOT_IMPORT: &str = "CannotImport";
 /// The code of the only failure of an update after which the resource may have changed.
 pub(crate) const NOT_ROLLED_BACK: &str = "NotRolledBack";
 
-/// Returns the body of a call. `AreExact` says that `before` matches the resource, so CloudFormation may roll back to
+/// Returns the body of a call, which the journal stores and `TemporaryStack::new` reads. For a delete, `desired` is
+/// null.
+///
+/// `AreExact` says that `before` matches the resource, so CloudFormation may roll back to
 /// it. It is always true here, but the journal may have a call of an earlier version of cdkd that does not say so.
 pub fn body(before: &Value, desired: &Value) -> Value {
     json!({ "Before": before, "Desired": desired, "AreExact": true })
@@ -41,6 +44,7 @@ pub struct TemporaryStack {
 }
 
 impl TemporaryStack {
+    /// Builds the name and the templates from the intent of a call, whose body is the result of `body`.
     pub fn new(stack: &StackName, intent: &Intent) -> Result<Self> {
         let logical_id = intent.address.logical_id();
         let body = Node::from_document(&intent.body)?.stored().unwrap_or_default();

@@ -38,7 +38,8 @@ pub enum Comparison {
 
 impl UndecidedValue {
     /// Whether the text on record refers to a secret of the user, and the desired one no longer refers to that secret.
-    /// Generated secrets and those in an attribute store are not the user's.
+    /// Generated secrets and those in an attribute store are not the user's. `lifecycle/masked.rs` then does not take
+    /// `SameToday` as proof that the resource has the desired value.
     pub(crate) fn drops_reference(&self) -> bool {
         let mut user_secrets = self
             .recorded
@@ -51,6 +52,17 @@ impl UndecidedValue {
     /// [`Self::find_in`].
     ///
     /// A secret may have been rotated since the last deploy, so the value in AWS takes precedence over the recorded reference.
+    /// For example, the record has `db_{{resolve:…}}`, and `desired_live` is `db_a`:
+    ///
+    /// ```text
+    /// recorded_live   in AWS     result
+    /// db_a            db_a       Same
+    /// db_a            nothing    SameToday
+    /// db_a            db_b       Unknown
+    /// db_b or None    db_a       Same
+    /// db_b or None    db_b       Different
+    /// db_b or None    nothing    Unknown
+    /// ```
     pub fn compare(&self, recorded_live: Option<&str>, desired_live: &str, in_aws: &[&Value]) -> Comparison {
         // The pattern is the recorded text with a wildcard (a *gap*) for each secret, such as `user:***`. Without gaps,
         // or if the desired value differs outside of them, the value in AWS is not needed.

@@ -38,15 +38,15 @@ impl Engine<'_> {
     ) -> Result<()> {
         let is_cancelled = matches!(&progress.status, Status::Failed { code, .. } if code == CANCELLED);
         let is_for_whole_resource = intent.part.is_empty();
-        // Cloud Control and direct calls count here for every operation, not only for creates.
+        // With Cloud Control or a direct call, AWS may go on with a cancelled create, update or delete.
         let may_still_run = is_cancelled && provider.may_continue_after_cancel();
         if !may_still_run || !is_for_whole_resource {
             return Ok(());
         }
 
-        // For a create, the state on record is the new resource only if it is unfinished. A finished one is the old
-        // resource of a replacement, which must not get the mark. The remains of the new one are recorded with the
-        // outcome of its create.
+        // For a create, the record has the new resource only if its state is unfinished. Otherwise it has no state, or
+        // that of the old resource of a replacement, which must not get the mark. The remains of the new resource are
+        // then recorded with the outcome of its create.
         let Some(mut state) = self.resource(&intent.address) else { return Ok(()) };
         if intent.operation == Operation::Create && !state.is_unfinished() {
             return Ok(());
@@ -163,7 +163,8 @@ impl Engine<'_> {
     }
 }
 
-/// Whether the last update of a database was not left to its maintenance window.
+/// Whether the last update of a database was not left to its maintenance window. Only `ApplyImmediately: false`
+/// does that, and a missing property does not. The value of a failed update counts before the recorded one.
 fn applies_immediately(state: &ResourceState) -> bool {
     const PROPERTY: &str = "ApplyImmediately";
     let attempted = state.attempted().find(|(name, _)| *name == PROPERTY).map(|(_, value)| value);

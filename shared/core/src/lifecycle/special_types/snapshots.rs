@@ -98,7 +98,8 @@ impl Deploy<'_> {
     }
 
     /// Replaces a snapshot whose sources have changed, or whose replacement is forced. Returns `None` if it has done
-    /// nothing: the resource is no snapshot, the plan does not allow its replacement, or it is current or pinned.
+    /// nothing: the resource is no snapshot whose sources cdkd tracks, the plan does not allow its replacement, or it
+    /// is current or pinned.
     pub(crate) async fn renew_snapshot(
         &self,
         step: &Step,
@@ -147,7 +148,7 @@ fn is_api_deployment(state: &ResourceState) -> bool {
 
 impl Engine<'_> {
     /// Deletes the resources that the template no longer has. An API deployment that still serves a deleted method is
-    /// then replaced.
+    /// then replaced. An early return has `deletes: 0`, which stands for an unknown number of steps.
     pub async fn clean_up(
         &self,
         tree: &StackTree<'_>,
@@ -186,6 +187,7 @@ impl Engine<'_> {
 
         // A deployment that was created before the deletes above still serves the deleted methods. It is replaced,
         // which makes it a pending delete, and so the deletes are planned and run once more.
+        // `has_leftovers` reads the mark of such a deployment. It is not about resources whose deletes have failed.
         let shows_deleted_source = self.record().resource_states().any(|(_, state)| has_leftovers(state));
         if !shows_deleted_source {
             return Ok(worked);
@@ -214,7 +216,8 @@ impl Engine<'_> {
         Ok(deletes)
     }
 
-    /// Plans the stack again, and carries out the steps of snapshots and the updates of what refers to them.
+    /// Plans the stack again, and carries out the steps of snapshots and the updates of what refers to them. This
+    /// serves the clean-up, whereas `Deploy::renew_snapshot` is a part of one step.
     async fn renew_snapshots(
         &self,
         tree: &StackTree<'_>,

@@ -43,6 +43,7 @@ impl Mover {
         for (mapping, region) in &self.mappings {
             for entry in &mapping.own {
                 let to = self.destination(mapping, region, entry);
+                // A stack outside of the run cannot give up a resource. `check_unmade_entries` deals with its entries.
                 let Some(source) = self.stack_in_run(region, &entry.from) else { continue };
                 if entry.renames_stack() {
                     // The rename of a stack makes no move here. `move_equal` later pairs the resources of the two
@@ -132,6 +133,7 @@ impl Mover {
 
         let mut moves = Vec::new();
         for (old_address, state) in source.removed_resources() {
+            // A stack that is nested further down gets no move itself, but the resources inside it do.
             if !old_address.is_inside(address) || state.type_name() == NESTED || is_listed(old_address) {
                 continue;
             }
@@ -160,8 +162,10 @@ impl Mover {
         let from = source.location(address);
         let region = &source.key.region;
         let Some(target) = self.stack_in_run(region, to) else {
-            return Err(not_in_run(&from, to, to, region));
+            let end_outside_run = to;
+            return Err(not_in_run(&from, to, end_outside_run, region));
         };
+        // The destination has to be a resource of the same type that the deploy would otherwise create.
         let obstacle = match target.type_to_create(to.address()) {
             Some(type_name) if type_name == state.type_name() => {
                 self.obstacle(source, address, state, target)

@@ -1,7 +1,8 @@
 //! Handles an SSM parameter that one stack of a run writes or deletes, and that a later stack looks up.
 //!
 //! The later stack has to be planned with the new value, or the plan that users approve would not show the changes
-//! that follow from it. A delete of such a parameter is refused.
+//! that follow from it. So `feedback.rs` collects the new values from one plan of the run, and the next round plans
+//! with them. A delete of such a parameter is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,6 +96,7 @@ impl RunPlan<'_> {
         let readers = self.deployments().map(|deployment| &deployment.stack);
         for reader in readers.filter(|reader| reader.key().region == writer.key().region) {
             for &name in names {
+                // A template reads an SSM parameter through a template parameter, or through a dynamic reference.
                 let lookups = [
                     Lookup::Parameter(name.to_owned()),
                     Lookup::Token(format!("{{{{resolve:ssm:{name}}}}}")),
@@ -139,6 +141,7 @@ fn deleted_name(step: &Step) -> Option<&str> {
 /// new value. The inner `None` stands for a value that may still change, or has a secret.
 fn written_value<'s>(stack: &StackPlan, step: &'s Step) -> Option<(&'s str, Option<LookupResult>)> {
     let name = desired_name(step)?;
+    // A replacement creates a new parameter, so its value counts as written even if the old parameter had the same.
     let before = if step.operation == Operation::Replace { None } else { step.before.as_ref() };
     if before.is_some_and(|before| before.properties()["Value"] == step.desired["Value"]) {
         return None;

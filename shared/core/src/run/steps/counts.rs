@@ -34,6 +34,8 @@ impl Plan {
                 continue;
             }
 
+            // A resource with parts, such as an `AWS::IAM::Policy`, is named by its parts. `identifiers` finds them
+            // even if the record does not list them.
             let ids =
                 if step.provisioner.has_parts() { identifiers(state) } else { state.cloud_control_parts() };
             let ids: Vec<String> = ids.into_iter().map(|(_, id)| format!("`{id}`")).collect();
@@ -51,6 +53,8 @@ fn actual_apply(step: &Step, record: &Record) -> Option<Operation> {
         return Some(step.operation);
     };
 
+    // A planned update counts even if the model has stayed the same. Any other step counts as an update only if the
+    // model (the recorded properties and attributes) has changed.
     if matches!(step.operation, Operation::Adopt | Operation::Note) {
         Some(step.operation)
     } else if before.is_replaced_by(&now) {
@@ -76,6 +80,7 @@ fn actual_delete(step: &Step, done_steps: &[DoneStep]) -> Operation {
 }
 
 /// Whether a finished step reports that it has retained the resource, or has changed only the record (`Note`).
+/// A report has the address of its step, without the number that the id of a pending delete has, as in `Queue#1`.
 fn is_retain_reported(step: &Step, done_steps: &[DoneStep]) -> bool {
     done_steps
         .iter()

@@ -53,7 +53,9 @@ impl PropertyChange<'_> {
         let mut changed = changed(&schema.type_name, before, desired);
         // A new `TemplateURL` is no change of a nested stack (a container). The resources inside the stack get their
         // own steps.
-        changed.retain(|name| !provider.is_container() || name != "TemplateURL");
+        if provider.is_container() {
+            changed.retain(|name| name != "TemplateURL");
+        }
         if changed.is_empty() {
             return RequiredChange::Same;
         }
@@ -151,6 +153,9 @@ impl PropertyChange<'_> {
     ///
     /// `is_forced` stands for `--recreate`. `outdated_by` is set for a resource such as a Lambda version, and names the changed
     /// resource that it captures.
+    ///
+    /// A fixed name (`check_identity`) refuses only a replacement that is forced or that the properties require. It is
+    /// not checked for a changed type or an outdated snapshot.
     pub(crate) fn decide(
         self,
         state: &ResourceState,
@@ -225,6 +230,8 @@ pub(crate) fn colliding_properties(schema: &TypeSchema, before: &Value, desired:
         return Vec::new();
     }
 
+    // The two collide if the template gives them the same name, or sets all parts of the identifier to the same values.
+    // A value that the template leaves out is generated, and does not count.
     if let Some(naming) = &schema.name
         && keeps_value(&PropertyPath::new([naming.property.as_str()]), before, desired)
     {

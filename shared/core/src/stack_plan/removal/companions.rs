@@ -3,6 +3,8 @@
 //! A *companion* is a custom resource that works on another resource, its *target*. The companion for `autoDeleteObjects` empties
 //! its bucket when it is deleted, which must not happen if the bucket stays. Its delete step then becomes a `Note`, which only
 //! removes it from the state record.
+//!
+//! This file decides for the plan. `lifecycle/special_types/companions.rs` checks again just before the delete.
 
 use crate::resource_types::{OnDelete, companion};
 use crate::stack_plan::{Operation, Plan, Step};
@@ -63,8 +65,8 @@ fn skip_handlers(deletes: &mut [Step], spared: &[bool]) {
     }
 }
 
-/// Returns the target of a companion whose handler deletes the target itself, and not only its data. The returned state
-/// has only the type and the physical id. Returns `None` for any other resource.
+/// Returns the target of a companion whose handler deletes the target itself, such as a log group, and not only its
+/// data. The returned state has only the type and the physical id. Returns `None` for any other resource.
 pub(crate) fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
     let companion = companion(state.type_name())?;
     if !companion.deletes_target(state.properties()) {

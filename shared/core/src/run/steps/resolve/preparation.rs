@@ -47,6 +47,7 @@ pub struct PrepareResponse {
     pub early: Vec<String>,
 }
 
+/// Creates a response without moves, alarms or early creates, in which every stack keeps its turn.
 impl From<Run> for PrepareResponse {
     fn from(run: Run) -> Self {
         Self {
@@ -94,6 +95,7 @@ pub struct HistoryEntry {
 }
 
 impl Preparation {
+    /// Builds the documents from a judged plan. It marks the unchanged stacks, and chooses the early creates.
     pub fn new(run: &Run, stacks: &[StackRef], judged: JudgedDeploy<'_>) -> Result<Self> {
         let JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early } = judged;
         let summary = DeploySummary::from_plan(&plan)?;
@@ -101,8 +103,8 @@ impl Preparation {
         let failures_to_clear = unchanged_after_failed_deploy(&plan, &unchanged);
 
         let mut prepared_stacks = verdict.stacks;
-        for (summary, _) in &unchanged.stacks {
-            prepared_stacks.entry(id_in_run(&summary.key())).or_default().unchanged = true;
+        for (unchanged_stack, _) in &unchanged.stacks {
+            prepared_stacks.entry(id_in_run(&unchanged_stack.key())).or_default().unchanged = true;
         }
 
         // With *early creates*, a new stack starts to create resources before the stacks that it depends on have ended.
@@ -203,6 +205,7 @@ pub fn unchanged_stacks(
         return unchanged;
     }
 
+    // The loop below pairs these with `plan.deployments()` by position, so both must have the same order.
     let planned_refs: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has_stack(&stack.key())).collect();
 
     // An idle plan is not enough. For example, `Api` imports the response of a custom resource that `Data` updates in
