@@ -13,7 +13,8 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 /// Returns the records that a batch names, each with the ids of the messages that name it. The id is empty for an event
-/// that did not come through SQS. Events about other objects are left out.
+/// that did not come through SQS. Events about other objects are left out. If a record cannot be processed, the caller
+/// has its messages delivered again.
 pub(crate) fn messages_by_record(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<String>> {
     let mut found: BTreeMap<RecordKey, Vec<String>> = BTreeMap::new();
     let mut add_records = |message_id: &str, body: &Value| {
@@ -27,7 +28,8 @@ pub(crate) fn messages_by_record(event: &Value, prefix: &str) -> BTreeMap<Record
     // Each message is parsed by itself, so that a malformed one does not hide the others.
     let messages: Vec<SqsMessage> =
         event_items(event).filter_map(|record| SqsMessage::deserialize(record).ok()).collect();
-    // Without any message body, the event did not come through SQS, and has no message id.
+    // Without any message body, the event did not come through SQS, and has no message id. The entries of an S3
+    // notification are in `Records` too, but have no body.
     if messages.iter().all(|message| message.body.is_none()) {
         add_records("", event);
     }

@@ -48,6 +48,7 @@ pub async fn read_journal_with_hint(
         Box::pin(read_probable_last(invocation, &folder, next_number_hint))
     );
 
+    // The keys have numbers with leading zeros, such as `0000000012`, so S3 lists the oldest object first.
     let mut left_to_read = Vec::new();
     for object in listed? {
         if let Some(number) = journal::number(&folder, &object.key) {
@@ -186,7 +187,8 @@ impl Writer {
         !self.content.borrow().open.is_empty()
     }
 
-    /// Waits until no object is being written. None is written while the guard exists.
+    /// Waits until no object is being written. None is written while the guard exists. A session calls this before it
+    /// drops `keep_lease`, so that no renewal is dropped while its request is under way.
     pub(super) async fn block_writes(&self) -> MutexGuard<'_, ()> {
         self.write_lock.lock().await
     }
@@ -214,12 +216,14 @@ impl Writer {
         self.queue.borrow_mut().extend(entries);
     }
 
-    /// Stores entries, and the renewal of the fence if it is due.
+    /// Stores entries, and the renewal of the fence if it is due. Unlike `append`, it may get no entries, and then
+    /// writes only for a renewal or for the entries of other callers.
     fn write_queued(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>> {
         Box::pin(async move {
             // Queue the entries first. Whoever gets the write lock next writes the whole queue as one object.
             self.appended_entry_count.set(self.appended_entry_count.get() + entries.len() as u64);
             self.queue.borrow_mut().extend(entries);
+            // These entries are stored once `stored_entry_count` has reached this number.
             let own_entries_end = self.appended_entry_count.get();
 
             let _turn = self.write_lock.lock().await;
@@ -257,6 +261,7 @@ impl Writer {
         }
         self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
 
+        // `Append` is the core's protocol for storing an object under a number, and `drive` makes its requests.
         let append = Append::new(&self.lease, self.next.get(), batch.clone());
         let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
         if let Err(error) = drive(&effects, append).await {

@@ -64,7 +64,8 @@ fn top_level_template(inputs: &StackInputs) -> Value {
     parse_document(body).map(Value::Object).unwrap_or_default()
 }
 
-/// Whether a value contains a mask or a reference to a secret. Each of these is a gap of a `Pattern`.
+/// Whether a value contains a mask or a reference to a secret. Each of these is a gap of a `Pattern`. This is also true
+/// of a reference that the user has passed on purpose, because the value alone does not tell the two apart.
 fn is_rewritten(value: &Value) -> bool {
     json::strings(value).any(|text| Pattern::new(text).gap_count() > 0)
 }
@@ -86,7 +87,10 @@ fn original_value(
     // Otherwise the scrub may have rewritten the same text in the saved template, for example in a `Default` or a
     // condition. The current template then has the original text in that place.
     let top_level_path = "";
-    let Some(saved_template) = deployed.templates.get(top_level_path) else { return Ok(recorded.clone()) };
+    let Some(saved_template) = deployed.templates.get(top_level_path) else {
+        // Without a saved template, nothing shows the original, or that a condition would change.
+        return Ok(recorded.clone());
+    };
     if let Some(original) = original_in_current_template(name, recorded, saved_template, current_template) {
         return Ok(original.clone());
     }

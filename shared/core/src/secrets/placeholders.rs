@@ -17,6 +17,14 @@
 //! Where the stored form alone does not say which parts of a string are secrets, the record has a *note* about the
 //! string ([`SecretNotes`]). For example, a generated secret is stored as `***`, and only its note says from which
 //! resource it comes.
+//!
+//! In this sample, `<` and `>` stand for the two noncharacters. The secret is in another region, so it needs a note:
+//!
+//! ```text
+//! placeholders  {"Login": "pw=<0>"}
+//! stored form   {"Login": "pw={{resolve:secretsmanager:db}}"}
+//! notes         {"/Login": {"$text": ["pw=", {"secret": "{{resolve:secretsmanager:db}}", "region": "eu-west-1"}]}}
+//! ```
 
 use std::fmt::Write as _;
 
@@ -114,6 +122,7 @@ impl SecretPlaceholders {
             let (number, remainder) = after.split_once(CLOSE).unwrap_or((after, ""));
             out.push(match number.parse::<usize>().ok().and_then(|number| self.0.get(number)) {
                 Some(secret) => Piece::Secret(secret.clone()),
+                // A placeholder without the number of a secret is an escaped `OPEN`.
                 None => Piece::Plain(OPEN.to_string()),
             });
             rest = remainder;
@@ -177,6 +186,8 @@ impl SecretPlaceholders {
     }
 }
 
+/// Whether a text seems to have a placeholder. `lifecycle/last_check.rs` asks this about the keys of objects, in which
+/// no placeholder is ever replaced.
 pub(crate) fn has_placeholder(text: &str) -> bool {
     text.contains(OPEN) && text.contains(CLOSE)
 }
@@ -184,7 +195,8 @@ pub(crate) fn has_placeholder(text: &str) -> bool {
 /// Returns the note that a record needs next to the stored form of a string, if it needs one.
 pub fn note(node: &Node) -> Option<Value> {
     let (value, placeholders) = SecretPlaceholders::substitute(node).ok()?;
-    placeholders.notes(&value).shift_remove("")
+    let pointer_of_whole_value = "";
+    placeholders.notes(&value).shift_remove(pointer_of_whole_value)
 }
 
 /// Parses a stored value into a `Node`, in which each secret is a piece of its own. This reads no secret values.

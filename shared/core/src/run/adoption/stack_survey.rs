@@ -4,7 +4,7 @@
 //! The `resolve` function calls [`StackSurvey::next_reads`], reads these resources from AWS, and passes the results
 //! to [`StackSurvey::store_read_result`], until nothing is left. Several rounds are needed, because the identifier of one resource
 //! may contain an attribute of another. [`StackSurvey::conclude`] then lists the attributes to ask CloudFormation
-//! for.
+//! for. The function `adopt` asks for them with *probes*, which the module `survey` describes.
 //!
 //! For example, a stack has a resource `A`, a resource `B` whose identifier contains `A.Id`, and a custom resource `C`
 //! whose attribute `C.Url` is an output. The first round reads `A`, and the second reads `B`. `C` cannot be read, so
@@ -60,7 +60,8 @@ pub struct StackSurvey<'d> {
     /// The resources that `next_reads` has already returned in this invocation. Unlike `readings`, this set starts
     /// empty, because the attributes that an earlier invocation has read are gone.
     requested: BTreeSet<ResourceAddress>,
-    /// The resources whose identifiers cannot be determined, although all of their properties are known.
+    /// The resources whose identifiers cannot be determined, although all of their properties are known. `conclude`
+    /// refuses the adoption for each of them.
     unidentified: BTreeSet<&'d ResourceAddress>,
     /// The attributes that an evaluation needed but did not find, each with the address of its resource. This is a
     /// cell, because the evaluator calls `Resources::attribute` with a shared reference.
@@ -80,6 +81,7 @@ impl Resources for StackSurvey<'_> {
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        // A resource has attributes only after this invocation has read it.
         let has_attributes =
             self.record.view(address).is_some_and(|state| state.stored_attributes().is_some());
         if has_attributes && let Ok(value) = Recorded(&self.record).attribute(address, name) {
@@ -167,7 +169,8 @@ impl<'d> StackSurvey<'d> {
                 // No further read can help to identify the resource.
                 self.unidentified.insert(&step.id);
             }
-            // The resources with the needed attributes are read first, and a later round tries this step again.
+            // The resources with the needed attributes are read first, and a later round tries this step again. If no
+            // read can provide the unknown values, the resource is neither read nor reported.
             steps_to_visit.extend(needed_attributes.iter().filter_map(|(id, _)| self.steps.get(&id)));
         }
         self.requested.extend(reads.iter().map(|read| read.id.clone()));
@@ -252,6 +255,7 @@ impl<'d> StackSurvey<'d> {
 
         // `evaluate_templates` has just filled `missing_attributes`.
         for (address, attribute_name) in self.missing_attributes.take() {
+            // A container, such as a nested stack, is not among the `steps`, and needs no probe.
             let Some(step) = self.steps.get(&address) else { continue };
             let Some(resource_properties) = properties.get(&address) else { continue };
             if !self.must_ask_cloudformation(step, resource_properties, &attribute_name) {
@@ -316,7 +320,8 @@ impl<'d> StackSurvey<'d> {
         // For example, the property `Password` is a dynamic reference, and the template uses the attribute `Password`.
         // cdkd takes that attribute from the property, so CloudFormation is not asked for the secret.
         let same_named_property = properties.pointer(&json::member_pointer("", attribute_name));
-        same_named_property.is_none_or(|property| property.secrets().is_empty())
+        let is_secret_property = same_named_property.is_some_and(|property| !property.secrets().is_empty());
+        !is_secret_property
     }
 
     fn error_of_unidentified(&self, step: &Step) -> Error {
@@ -390,6 +395,7 @@ impl<'d> StackSurvey<'d> {
         previews: &BTreeMap<&ResourceAddress, Value>,
     ) -> UsedAttribute {
         let uses = AttributeUses::find(&self.tree, &step.id, name);
+        // An attribute that was not read appears in `previews` as a fixed text, by which its uses can be found.
         let placeholder = attribute_placeholder(&step.id, name).preview();
         let placeholder_text = placeholder.as_str().unwrap_or_default();
         let is_split = !uses.delimiters.is_empty();

@@ -70,7 +70,8 @@ document!(ProbedAttributes, "attributes.json", execution);
 pub struct Probing {
     /// The name of the temporary secret that has the attributes. It is empty while the stack has no such secret.
     pub secret: String,
-    /// The attributes to get from this stack.
+    /// The attributes to get from this stack. They are stored, because `provision` reads them later through
+    /// `attributes`.
     wanted: Vec<UsedAttribute>,
     /// The probes that failed both as a string and as a list, and were given up.
     #[serde(rename = "untold")]
@@ -183,9 +184,11 @@ pub struct ProbedResource<'p> {
     /// The name of the temporary secret.
     pub secret: &'p str,
     pub attributes: Vec<&'p UsedAttribute>,
-    /// The ARNs of the CloudFormation stacks whose outputs may show the values.
+    /// The ARNs of the CloudFormation stacks whose outputs may show the values. `conceal` does not read them, so the
+    /// caller has to add the values of these outputs to `visible` first.
     pub stacks: BTreeSet<&'p str>,
-    /// The strings that are not secret, such as physical ids.
+    /// The strings that are not secret, such as physical ids. With `Visibility::IfVisible`, the parts of an attribute
+    /// that are among them stay plain text.
     pub visible: KnownTexts,
 }
 

@@ -16,6 +16,8 @@ use crate::revision::log::{Log, RollbackPoint};
 
 /// The runs that a rollback undoes, and the point in the history to which it returns.
 pub struct Target<'l> {
+    /// The *attempts* of a deploy are its last run, and the incomplete runs directly before it. Unless
+    /// `is_last_deploy` is true, this has only the run that the input names.
     pub attempts: Attempts<'l>,
     pub point: RollbackPoint,
     /// Whether just the last deploy is rolled back: the input says `previous`, or names the point before the first
@@ -48,6 +50,7 @@ impl<'l> Target<'l> {
         }
 
         let stacks = &search.stacks;
+        // A commit becomes the name of a run. With the suffix `~1`, a name means the point before that run.
         let point_name = CommitSearch { app, stacks }.resolve(rollback_to, log, reader).await?;
         let (run, point) = log.find(&point_name)?;
         let named_run = (run, reader.read_summary(run).await?);

@@ -40,7 +40,8 @@ pub struct AssetStorages<'a> {
     /// where the assembly says. A region is missing if it has no stack to redirect.
     storages: BTreeMap<Region, Option<Storage>>,
     own_storage: OwnStorage<'a>,
-    /// The object keys and image tags of all assets of the run, for each region that has the storage of cdkd.
+    /// The object keys and image tags of all assets of the run, for each region that has the storage of cdkd. The
+    /// redirections of each stack get all of them, because a template may refer to an asset of another stack.
     asset_keys: BTreeMap<Region, Keys>,
 }
 
@@ -131,7 +132,8 @@ impl<'a> AssetStorages<'a> {
         &self,
         destinations: impl Iterator<Item = (StorageKind, Destination<'d>)>,
     ) -> Result<()> {
-        // Each refused bucket or repository gets one error, which names its first asset.
+        // Each refused bucket or repository gets one error, which names its first asset. `destination.kind` is the word
+        // for `kind` in messages, such as `bucket`.
         let mut refused = BTreeMap::new();
         for (kind, destination) in destinations {
             if !self.may_publish_to(kind, destination.storage) {
@@ -184,7 +186,8 @@ impl<'a> AssetStorages<'a> {
 pub struct RewrittenTemplates {
     /// The templates by their paths: that of the stack has the empty path, and those of nested stacks follow.
     pub documents: Vec<(StackPath, Vec<u8>)>,
-    /// The redirections that were applied. They now also list the references that were left unchanged.
+    /// The redirections that were applied. They now also list the references that were left unchanged, so that `audit`,
+    /// the later check for old locations, accepts these.
     pub redirections: AssetRedirections,
     /// Warnings about references that look like those to assets but stay as they are.
     pub warnings: Vec<String>,

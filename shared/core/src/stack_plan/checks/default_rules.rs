@@ -52,8 +52,8 @@ fn lets_traffic_out(group: &Value) -> bool {
     outbound_rules(group).iter().any(|rule| !matches_no_traffic(rule))
 }
 
-/// Whether the group has an outbound rule that is a separate resource. A new group would then lose its default rule too, so no
-/// warning is needed.
+/// Whether the group has an outbound rule that is a separate resource, an `AWS::EC2::SecurityGroupEgress`. A new group
+/// would then lose its default rule too, so no warning is needed.
 fn has_separate_rule(group: &Step, applies: &[Step], record: &Record) -> bool {
     let recorded = record.resource_states().map(|(_, state)| (state.type_name(), state.properties()));
     let planned = applies.iter().map(|step| (&step.type_name, &step.desired));

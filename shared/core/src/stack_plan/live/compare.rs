@@ -10,7 +10,7 @@
 //!
 //! For example, a template sets `{A: 1}`, an earlier check saw `{A: 1, B: 5}`, and AWS now has `{A: 2, B: 6}`. The
 //! lenient comparison finds `A`, which is drift. It takes `B` for a default of AWS. The exact one finds `B`, which goes
-//! into `Differences::others`.
+//! into `Differences::others`. It finds `A` too, but a location is reported only once.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -104,6 +104,7 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, l
     // The earlier check also shows changes of values that the template does not set.
     let exact_comparison = Comparison { schema, deployed, is_exact: true };
     let earlier_drift = lenient_comparison.differences(&comparable, earlier);
+    // The live properties get the form in which `earlier` was stored. What is reported already is left out.
     let mut changes = exact_comparison.differences(earlier, &observed(schema, deployed, live));
     changes.retain(|(location, _)| !differences.has_overlap_with(location));
 
@@ -209,6 +210,7 @@ pub fn observed(schema: &TypeSchema, deployed: &Value, live: &Value) -> Value {
 }
 
 /// Returns the paths within a property that [`compare`] skips because they have secrets, although AWS may return them.
+/// An example is `Environment.Variables.PASSWORD`. The search for hotfixes lists these paths as not compared.
 pub(crate) fn locations_with_secrets(schema: &TypeSchema, deployed: &Value, property: &str) -> Vec<String> {
     let comparable = comparable(schema, &with_substitutions(deployed));
     let mut locations = Vec::new();
@@ -297,7 +299,8 @@ fn has_secret_at(deployed: &Value, path: &[String]) -> bool {
 struct PropertyLocation {
     /// The location as reports show it, such as `Tags[team].Value`.
     name: String,
-    /// The names on the way to it, with `*` for the items of a list.
+    /// The names on the way to it, with `*` for the items of a list, such as `["Tags", "*", "Value"]`. The schema and
+    /// the facts of the type are consulted with this form.
     path: Vec<String>,
     /// Whether it is in a document such as a policy, to which AWS adds nothing.
     in_document: bool,
@@ -332,7 +335,8 @@ impl PropertyLocation {
 /// Walks through two sets of properties, and collects their differences.
 struct Comparison<'c> {
     schema: &'c TypeSchema,
-    /// The properties as they were deployed, with [`MASK`] in the place of secrets.
+    /// The properties as they were deployed, with [`MASK`] in the place of secrets. They are not a side of the
+    /// comparison here: `report` uses them to hide the live values in the places of secrets.
     deployed: &'c Value,
     /// Whether this is the exact comparison, in which both sides come from AWS. In the lenient one, `before` comes from
     /// the template, and AWS may have added values to it, or may not return all of them.
@@ -407,7 +411,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// Whether two values are equal, or are two spellings of the same scalar.
+    /// Whether two values are equal, or are two spellings of the same scalar. `false` does not mean that they differ,
+    /// because `compare_values` then looks at their parts.
     fn is_equivalent(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
         // In an event pattern, `7` differs from `"7"`. `is_same_scalar` takes them for the same, even inside objects
         // and lists. So it is not asked about a value that may contain a pattern: the caller compares the parts of an
@@ -420,6 +425,7 @@ impl Comparison<'_> {
             return false;
         }
 
+        // The item of a list goes by the name of its list.
         let member_name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
         is_same_scalar(member_name, before, now, is_user_defined(self.schema, &location.path))
     }
@@ -433,6 +439,7 @@ impl Comparison<'_> {
         if is_text && !facts(&self.schema.type_name).drift.adds_to_documents {
             return true;
         }
+        // The properties as a whole never count as a policy.
         !location.path.is_empty() && is_policy(before)
     }
 

@@ -84,6 +84,7 @@ impl SparedLeftovers {
     /// example, deploy 2 has failed to delete a bucket. A rollback from deploy 3 to deploy 2 leaves that bucket alone.
     pub fn for_rollback(deletes: &[Step], rollback_resources: &RollbackResources) -> Self {
         let older = selected_and_waiting(deletes, |_, state| rollback_resources.is_older_leftover(state));
+        // Unlike `postpone`, this also takes `Retain` steps, so that such a leftover stays on record too.
         let steps = deletes.iter().filter(|step| step.may_remove_resource() && older.contains(&step.id));
         Self { postponed: steps.map(key_of_step).collect(), ..Self::default() }
     }
@@ -155,7 +156,8 @@ impl SparedLeftovers {
 
     /// Also spares the resources that leftovers of other stacks may use, and the deletes that wait for them. For
     /// example, a VPC has to stay while a leftover security group of another stack is in it. `held_fingerprints` has
-    /// the `fingerprint` of each such resource.
+    /// the `fingerprint` of each such resource. One that the plan deletes goes into `postponed`, and only one that it
+    /// may replace goes into `held`.
     pub fn add_held(&mut self, plan: &Plan, held_fingerprints: &BTreeSet<String>) {
         if held_fingerprints.is_empty() {
             return;
@@ -196,13 +198,14 @@ impl SparedLeftovers {
             step.operation == Operation::Delete && self.is_held(step)
         });
         let stays_on_record = |step: &mut Step| {
-            let is_held = step.operation == Operation::Delete && held_ids.contains(&step.id);
-            is_held || self.is_postponed(step)
+            let is_held_or_waits = step.operation == Operation::Delete && held_ids.contains(&step.id);
+            is_held_or_waits || self.is_postponed(step)
         };
 
         let postponed: Vec<ResourceAddress> =
             deletes.extract_if(.., stays_on_record).map(|step| step.id).collect();
         for step in deletes {
+            // The remaining steps must not wait for steps that will never run.
             step.needs.retain(|need| !postponed.contains(need));
 
             if self.given_up.contains(&key_of_step(step)) {
@@ -300,6 +303,7 @@ impl Plan {
                 return true;
             }
         }
+        // The plan may also create or update a custom resource with this handler.
         self.applies.iter().any(|step| uses_handler(&step.desired))
     }
 
@@ -321,6 +325,7 @@ impl Plan {
             }
             let leftover = describe(state.type_name(), state.id(), &step.address);
 
+            // Only custom resources are given up here. A run that is asked to give up a leftover does not call this.
             let is_given_up = !spared.is_postponed(step);
             if is_given_up {
                 warnings.push(format!(
@@ -399,7 +404,8 @@ fn key_of_step(step: &Step) -> String {
     step.before.as_ref().map(|state| resource_key(&step.address, state)).unwrap_or_default()
 }
 
-/// Returns a text that identifies a recorded resource throughout a run.
+/// Returns a text that identifies a recorded resource throughout a run: its address, and its `identity_of`. That is the
+/// mark of the create that has made the resource, or else its fingerprint. It is no `ResourceIdentity`.
 fn resource_key(address: &ResourceAddress, state: &ResourceState) -> String {
     // A handler may return a new physical id in an update. The old and the new resource then have the same identity, so
     // the key also needs the physical id to tell them apart.

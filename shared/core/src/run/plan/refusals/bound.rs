@@ -28,9 +28,10 @@ use crate::template::LookupResults;
 pub struct Bound {
     /// Whether only the loss of data is limited, so that resources without data may be removed freely.
     only_data: bool,
-    /// The ids of the steps that may remove a resource: delete it, replace it, or retain it outside of the stack.
+    /// The ids of the approved steps that may remove a resource: delete it, replace it, or retain it outside of the
+    /// stack. The list is not consulted with `only_data`.
     steps: Vec<ResourceAddress>,
-    /// The ids of the steps that may lose data.
+    /// The ids of the approved steps that may lose data, or that remove a protected resource (`is_loss`).
     losses: Vec<ResourceAddress>,
     /// The approved creates and updates. It is `None` if the stack may create and update freely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +50,8 @@ impl Bound {
     /// Returns the bound for a plan that has passed the guards of the run, or `None` if no guard limits the stack.
     pub(crate) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
         // There are three levels, and each includes the next. A saved plan, for example, binds every step. The approval
-        // level `Destructive` binds removals, and data protection binds only the losses of data.
+        // level `Destructive` binds removals, and data protection binds only the losses of data. A plan that removes a
+        // resource which a stack policy protected in CloudFormation gets at least that last level.
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
         let binds_losses =
@@ -185,6 +187,7 @@ impl ReviewedPermissions {
 
     /// Refuses a plan that widens other permissions because a parameter has changed, or has got its value only during the run.
     pub fn check(&self, plan: &Plan, record: &Record) -> Result<()> {
+        // Unlike `have_changed_since` in `Bound::enforce`, this also notices a parameter that only one plan has read.
         if plan.lookups == self.lookups {
             return Ok(());
         }
@@ -199,6 +202,7 @@ impl ReviewedPermissions {
 fn widened_permissions(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
     // No input is treated as uncertain, so the properties are taken as they are planned.
     let no_worst_cases = BTreeMap::new();
+    // A role that loses a policy with a `Deny` gets wider permissions too, so the comparison needs these policies.
     let ids_with_denials = permission_changes::ids_with_denials(record).collect();
     let entries = permission_changes::widened(plan, &ids_with_denials, &no_worst_cases);
     entries.into_iter().map(|permission| {
