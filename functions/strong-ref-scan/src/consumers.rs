@@ -39,6 +39,7 @@ pub(crate) async fn scan(
     // This warning names the stacks whose records do not say what they import.
     warnings.extend(importers.warning(producer));
 
+    // Dropping an export deletes no resource, so a question about some exports concerns only their importers.
     let is_whole_stack = exports.is_none();
     if is_whole_stack && let Some(merged_root) = &merged_root {
         check_holders(&view, producer, merged_root, &tree).await?;
@@ -51,6 +52,7 @@ pub(crate) async fn scan(
     let readers = if is_whole_stack { readers::for_producer(producer, &all_stacks) } else { Vec::new() };
     warnings.extend(warnings_of_moved_resources(producer, &readers));
 
+    // The list of consumers is always empty here, because any consumer has made one of the checks fail.
     let mut response = json!({ "consumers": [], "warnings": warnings });
     if !readers.is_empty() {
         response["readers"] = json!(readers);

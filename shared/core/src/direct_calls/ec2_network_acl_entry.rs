@@ -40,6 +40,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
+/// What cdkd needs in place of Cloud Control. `objects` lists the members that it can send for each nested object.
 pub(super) const ONLY: ServiceOnly = ServiceOnly {
     name: TYPE.name,
     objects: &[("Icmp", "Code Type"), ("PortRange", "From To")],
@@ -49,6 +50,8 @@ pub(super) const ONLY: ServiceOnly = ServiceOnly {
     attributes: |_, _| json!({}),
 };
 
+/// Finds an entry in the same place before a create. Without this check, `is_from_earlier_try` could take an equal
+/// entry of somebody else for the stack's own.
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, entry| {
@@ -85,6 +88,7 @@ fn is_from_earlier_try(calls: &mut Calls<'_>, identifier: &str, input: &Map<Stri
 }
 
 fn identifier(entry: &Value) -> String {
+    // A template may give the number as a string.
     let number = entry["RuleNumber"].as_u64().or_else(|| text(entry, "RuleNumber").parse().ok());
     format!("{}|{}|{}", text(entry, "NetworkAclId"), number.unwrap_or_default(), is_on(entry, "Egress"))
 }
@@ -130,6 +134,7 @@ fn describe_entry(calls: &mut Calls<'_>, identifier: &str) -> OrStop<Option<Valu
 fn parameters(entry: &Value) -> Map<String, Value> {
     let names = ["CidrBlock", "Ipv6CidrBlock", "NetworkAclId", "PortRange", "RuleAction", "RuleNumber"];
     let mut parameters = pick(entry, &names);
+    // Unlike CloudFormation, the API requires `Egress`, takes `Protocol` as a string, and has another name for `Icmp`.
     parameters.insert("Egress".into(), entry.get("Egress").cloned().unwrap_or(json!(false)));
     parameters.insert("Protocol".into(), json!(scalar(&entry["Protocol"])));
     if let Some(icmp) = entry.get("Icmp") {

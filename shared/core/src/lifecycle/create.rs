@@ -7,6 +7,11 @@
 //! together with the new resource. They turn `old` into a *pending delete*, which stays in the record until the
 //! clean-up.
 //!
+//! A failed create may leave a resource behind, and AWS may report the identifier of somebody else's resource for it.
+//! So before the call, cdkd looks for proof that no resource has the name, and stores it in `Request::unused_name`.
+//! The proof is a newly generated name, a read that has found nothing, or a new id of a dependency in the request.
+//! `new_ids` lists the generated name and the generated ids of the dependencies that this run has created.
+//!
 //! An *opaque* provider is CloudFormation or the handler of a custom resource, whose calls to AWS cdkd does not see. A *child* is a
 //! resource that belongs to an API or to the policy of a function (see `direct_calls::children`).
 
@@ -147,6 +152,7 @@ impl Deploy<'_> {
         let (path, logical_id) = target.address.parts();
         let stack = self.tree.stack(&path)?;
 
+        // The nonce of the run goes into the name, so that the name is never that of a retained resource.
         let seed = NameSeed {
             account: &engine.settings.routing.account,
             region: &stack.key.region,
@@ -158,6 +164,7 @@ impl Deploy<'_> {
         let is_first_generation = generation == 0;
         let former_name = self.former_name(step, target, old, is_first_generation);
         let name = match (schema::physical_name(&target.schema, &seed, &target.desired), former_name) {
+            // The template names the resource, or the type has no name that cdkd could set.
             (None, _) => None,
             (Some(_), Some(former_name)) => Some(Name::Former(former_name)),
             (Some((_, new_name)), None) => Some(Name::New(new_name)),
@@ -170,9 +177,9 @@ impl Deploy<'_> {
         // A stack policy protects a logical id, whichever resource has it.
         state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
 
-        // An update may change the physical id of a custom resource, for example. So its origin gets a digest that
-        // identifies the resource regardless. The resources of Cloud Control and of direct calls (`can_import`) get no
-        // digest.
+        // A rollback has to recognize a resource after later updates (`identity_of`), but an update may change the
+        // physical id of a custom resource, for example. So its origin gets a digest that stays the same. The resources
+        // of Cloud Control and of direct calls (`can_import`) get no digest here.
         let identifying_digest = if target.provider_of_type.can_import() {
             None
         } else {
@@ -312,6 +319,8 @@ impl Engine<'_> {
         new_ids: &[PhysicalId],
         state: &ResourceState,
     ) -> Result<End> {
+        // `wanted` describes the physical resource that the create would make. It is `None` if the identity of that
+        // resource is known only after the create.
         let wanted =
             Described::from_properties(&request.type_name, request.placeholders.stored(&request.body));
         return_if_unfinished!(Box::pin(self.delete_colliding_tainted(&request, wanted.as_ref())).await?);
@@ -409,8 +418,9 @@ impl Engine<'_> {
                 Err(error)
                     if error.code() == Code::ProvisioningFailed && !self.has_open_call(&entry.address) =>
                 {
-                    // If the identity of the new resource is known (`wanted`), the name certainly collides, so the
-                    // create fails. Otherwise the create is tried, and the delete is left to the clean-up.
+                    // The delete was refused, and no call of it is open. If the identity of the new resource is known
+                    // (`wanted`), the name certainly collides, so the create fails. Otherwise the create is tried, and
+                    // the delete is left to the clean-up.
                     if wanted.is_some() {
                         return Err(error.hint(
                             "a failed create in an earlier deploy left this resource in AWS. cdkd tried \

@@ -177,7 +177,7 @@ pub struct Resolver {
     /// The names that the stack exports itself. It cannot import them.
     exported_by_importer: BTreeSet<ExportName>,
     /// The found exports that are retired: they have left the producer's template, and stay only for existing
-    /// importers.
+    /// importers. `check_retired_imports` refuses a new import of one.
     pub retired: BTreeSet<ExportName>,
 }
 
@@ -187,6 +187,7 @@ enum SearchState {
     /// The index names a producer, whose record has to be read.
     Hit {
         producer: RecordKey,
+        /// The value in the index. It is never imported, and only shows whether the index is outdated.
         value: Value,
     },
     /// The records of the region have to be searched.
@@ -475,6 +476,7 @@ pub fn output_in_record(source: &RecordKey, name: &str, record: &Record) -> Resu
     }
 
     let mut outputs = record.outputs();
+    // The error below lists the outputs, and must not offer those that are being removed.
     outputs.retain(|name, _| !withdrawing.contains_key(name));
     match outputs.shift_remove(name) {
         Some(value) => {
@@ -495,7 +497,8 @@ pub fn no_such_output<'n>(
     missing_output(source, &name.into(), ": it has", names)
 }
 
-/// Returns the error for a missing output. In its message, `lead_in` stands before the list of `names`.
+/// Returns the error for a missing output. In its message, `lead_in` stands before the list of `names`. It is
+/// `": it has"` for a deployed stack, and `planned_stacks.rs` passes another text for a stack of the run.
 pub(super) fn missing_output<'n>(
     source: &RecordKey,
     name: &ExportName,

@@ -105,6 +105,7 @@ impl StoredEntry {
             expires_at: leaving_deploy.expires_at,
         };
 
+        // The retry of a failed prune is stored as `Follow` too, so that it does not count as a deploy either.
         let kind = if is_incidental(stack) { RunKind::Follow } else { task.kind };
         let key = EntryKey {
             at: stack.begun_at.as_millis(),
@@ -145,6 +146,7 @@ fn is_retried_delete(step: &Step, last_deploy: &Deploy, stuck_deletes: &BTreeSet
 }
 
 /// Returns the stacks of the run that an entry lists: none for a large run, and otherwise all but the followers.
+/// `DeploySummary::from_entry` falls back on this list if the log has no summary of the run.
 fn stacks_to_list(config: &RunConfig, task: &DeployTask) -> Vec<StackOfLevel> {
     if task.stacks.len() > STACKS_PER_WAVE {
         return Vec::new();
@@ -199,6 +201,8 @@ fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Remova
     }
 
     let state = step.before.as_ref()?;
+    // Unlike in `describe_change`, a replacement counts too if its policy retains the old resource. A rollback looks
+    // here for the state of each resource that it may reuse.
     let is_retained = step.operation == Operation::Retain || step.retains();
 
     // `destination` is set if the resource has moved to another stack.
@@ -312,6 +316,7 @@ impl DeploySummary {
         let places: BTreeMap<RecordKey, &StackOfLevel> =
             plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
         let mut summary = Self { claims: task.claims.clone(), marks_completion: true, ..Self::default() };
+        // This is the time of the run in the log. It stays `None` if no stack changes.
         let mut changed_at = None;
         for Deployment { stack, planned } in plan.deployments() {
             let config = &stack.stack.inputs.config;

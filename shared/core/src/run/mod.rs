@@ -43,6 +43,7 @@ pub mod selection;
 pub mod stack;
 pub mod steps;
 
+// `planning` is no module of this folder. It keeps the earlier paths of types that are now in `rollback`.
 pub use crate::compatibility::planning;
 
 use std::collections::BTreeMap;
@@ -149,7 +150,8 @@ impl StackRef {
 
 impl Run {
     /// Returns the run of an execution before it has written any document, or `None` if the execution does
-    /// not belong to cdkd.
+    /// not belong to cdkd. For example, `arn:aws:states:us-east-1:123456789012:execution:cdkd-deploy:r1` is the deploy
+    /// `r1`.
     ///
     /// An execution of `cdkd-plan` is always a dry run. Its name gets a prefix that no execution can have, so that whoever may
     /// only plan cannot overwrite the documents of a deploy (requirement U8).
@@ -217,8 +219,9 @@ pub trait Document: Sized {
     fn encode(&self) -> Vec<u8>;
 }
 
-/// Implements [`Document`] for a type, with its name and the field that has the execution. Generic methods would be
-/// compiled again in every function that reads or writes the document.
+/// Implements [`Document`] for a type, with its name and the field that has the execution, as in
+/// `document!(RunResult, "result.json", run.execution)`. It is a macro because generic methods would be compiled again
+/// in every Lambda function that reads or writes the document.
 macro_rules! document {
     ($type:ty, $name:literal, $($field:ident).+) => {
         impl $crate::run::Document for $type {

@@ -7,6 +7,21 @@
 //! A record has five *lists of reads*, which name what its stack needs from other stacks: `imports`, `cfnImports`,
 //! `outputReads`, `cfnOutputReads` and `dependsOn`. The trait `Entry` lets one function work on any of these lists.
 //!
+//! The value of an export is in `outputs`, under the name of the export. If `App` imports `VpcId` from `Network`, their
+//! records have these fields:
+//!
+//! ```text
+//! Network: "exportNames": ["VpcId"], "outputs": {"VpcId": "vpc-0a1b2c3d", ...}
+//! App:     "imports": [{"exportName": "VpcId", "sourceStack": "Network", "sourceRegion": "us-east-1"}]
+//! ```
+//!
+//! An export passes through several states:
+//!
+//! - *claimed*: a run has reserved the name, and has not published a value yet.
+//! - *published*: other stacks can import it. If its value changes, the earlier value is *superseded*.
+//! - *retired*: it has left the template, and stays published only for its existing consumers.
+//! - *withdrawn*: a run has begun to remove it, and nobody can import it any more.
+//!
 //! Only [`crate::references::imports`] writes the lists of reads, and only [`crate::references::export_state`] writes
 //! what is exported. A test searches the sources for other callers.
 
@@ -240,8 +255,8 @@ impl Record {
         entries.map(|entry| json!(entry)).filter(|entry| !entry.is_null()).collect()
     }
 
-    /// Writes a list of reads. Only [`crate::references::imports`] may call this, because it decides which
-    /// entries stay.
+    /// Writes a list of reads, and keeps elements of another form as they are. Only [`crate::references::imports`] may
+    /// call this, because it decides which entries stay.
     pub(crate) fn set_raw_reads<E: Entry>(&mut self, list: Vec<Value>) {
         let mut entries: Vec<Field<Verbatim<E>>> = Vec::new();
         for raw in list {

@@ -99,7 +99,8 @@ pub struct Ended {
     #[serde(rename = "row")]
     pub summary: StackSummary,
     pub report: StackReport,
-    /// Whether it is certain that no handler of a custom resource was called, so that none has left a response or a secret.
+    /// Whether it is certain that no handler of a custom resource was called, so that none has left a response or a
+    /// secret. If that holds for all stacks, the last step of the run skips the search for responses to delete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_handlers: bool,
 }
@@ -154,7 +155,8 @@ pub struct ExecutionOutput {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunResult {
     pub run: Run,
-    /// The output of the execution. A failed run has none.
+    /// The output of the execution. A failed run has none. It repeats some of the fields below in a short form, such as
+    /// only the first `warnings`.
     #[serde(rename = "answer")]
     pub response: Option<ExecutionOutput>,
     pub outcome: Outcome,
@@ -201,6 +203,7 @@ pub struct StackResult {
 impl StackResult {
     pub fn new(summary: StackSummary, report: Option<StackReport>) -> Self {
         let has_report = report.is_some();
+        // The warnings of all stacks are collected in `RunResult::warnings` instead.
         let StackReport { outputs, settling, steps, failed, error, warnings: _ } = report.unwrap_or_default();
         Self { summary, account: None, outputs, settling, steps: has_report.then_some(steps), failed, error }
     }

@@ -5,7 +5,8 @@
 //! keys. It never guesses: if several apps could be meant, it lists them and refuses.
 //!
 //! `Target::find` in `request.rs` calls this module. The log lists the newest run first, and `changed` has the stacks
-//! in whose histories a run has an entry.
+//! in whose histories a run has an entry. The *attempts* of a deploy are that deploy and the incomplete runs directly
+//! before it that share a stack with it (see `attempts.rs`).
 
 use std::collections::BTreeSet;
 
@@ -54,6 +55,7 @@ impl Log {
         let mut matching = self.runs.iter().filter(is_match);
         let message = match matching.next() {
             None => format!("the history has no deploy named `{name}` to roll back to"),
+            // Names of runs can repeat. If all matches have the same name, the newest of them is meant.
             Some(newest) if matching.all(|run| run.name == newest.name) => {
                 return Ok((newest, newest.point(is_before)));
             }
@@ -135,7 +137,7 @@ pub enum Deployer {
     Anybody,
     /// Any deploy of the named stacks is meant, but the stacks only stand for an app without a name. Unlike with
     /// `Anybody`, the earlier attempts are searched in all stacks of that deploy, even in a stack that has left the app
-    /// since.
+    /// since. No input of a run leads to this variant. The client uses it, in `before_last_deploy`.
     AppOfStacks,
     /// The input names no stacks, and the app has this name.
     App(String),
@@ -212,6 +214,9 @@ impl LastDeploy {
     }
 
     /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
+    ///
+    /// A deploy may match if it has a history entry in a named stack, or if it may have touched such a stack without
+    /// one (`may_lack_entry`). Only its summary settles that, in `read_matching`.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         // Old history entries get trimmed, so a run may be in no history just because it is old. The *horizon* of an
         // app is the time since which its histories have all of its runs. No records are read here, so each stack with
@@ -338,7 +343,9 @@ impl LastDeploy {
         let mut newest_runs = Vec::new();
         for &run in runs {
             let mut is_newest = seen_owners.insert(&run.owner);
-            if self.made_by(run) == MadeBy::Deployer || run.owner.is_none() {
+            // The owner does not tell apps apart if it is the caller, or if the run is too old to have one.
+            let may_be_of_unnamed_app = self.made_by(run) == MadeBy::Deployer || run.owner.is_none();
+            if may_be_of_unnamed_app {
                 for key in &run.changed {
                     is_newest |= seen_stacks.insert(key);
                 }
@@ -355,6 +362,7 @@ impl LastDeploy {
         match &self.deployer {
             Deployer::Anybody | Deployer::AppOfStacks => true,
             Deployer::App(name) => summary.app.as_ref() == Some(name),
+            // An empty name stands for an unknown caller, and must not match the runs of other unknown callers.
             Deployer::Caller(name) => !name.is_empty() && summary.claims.started_by == *name,
         }
     }
@@ -408,7 +416,8 @@ impl LastDeploy {
     }
 }
 
-/// Whether a rollback to `point` undoes a deploy of the stack `key` that is older than `run`.
+/// Whether a rollback to `point` undoes a deploy of the stack `key` that is older than `run`. Only the history can show
+/// that, so the answer is no if the history is gone, or no longer reaches back to `point`.
 fn undoes_earlier_deploy(point: &RollbackPoint, key: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
     let Some(history) = log.histories.get(key) else { return false };
     let Ok(rolled_back) = point.entries_to_undo(key, history) else { return false };
