@@ -70,10 +70,11 @@ impl<'r> Reporter<'r> {
         waits_for_other_stacks: bool,
         save: impl Future<Output = T>,
     ) -> T {
+        // A short invocation has written nothing, so there is no document of it to bring up to date.
         if !waits_for_other_stacks && !self.has_written.get() {
             return save.await;
         }
-        // The save takes the finished steps out of the log.
+        // The progress is taken first, because the save takes the finished steps out of the log.
         let final_progress = self.current_progress();
         match future::select(pin!(save), pin!(self.write(final_progress))).await {
             Either::Left((save_result, unfinished_write)) => {

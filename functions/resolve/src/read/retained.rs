@@ -41,7 +41,7 @@ impl Reader {
         if !retained_resource.has_properties() || !retained_resource.can_be_read() {
             return false;
         }
-        // Most resources have one identifier. Of several, only the last one is read.
+        // `can_be_read` has ruled out the resources with parts, so one identifier is expected here.
         let Some((type_name, identifier)) = identifiers(state).pop() else { return false };
         matches!(
             self.invocation.aws.cloud_control.for_region(&key.region).read(&type_name, &identifier).await,
@@ -71,6 +71,7 @@ impl Reader {
         // rollback. This plan would put the table to use. Such data stores are in `search.unused`. They are still in
         // the record, so finding them needs no history.
         self.refuse_if_in_cloudformation(key, &search.unused).await?;
+        // `needs_history` is also true if there are `unused` stores, so this return loses none of them.
         if !search.needs_history() {
             return Ok(retained_in_aws);
         }

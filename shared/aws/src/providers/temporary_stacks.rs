@@ -114,7 +114,7 @@ impl StackUpdate<'_> {
         let name = &self.stack.name;
         let driver = self.stacks.driver(name);
 
-        // This does not wait. The caller polls again after it has stored the stage.
+        // Without time, `wait_for_change_set` does not wait. The caller polls again after it has stored the stage.
         let has_time = || false;
         let change_set_state = driver.wait_for_change_set(CHANGE_SET_NAME, has_time).await;
         match self.with_context(change_set_state, "describe")? {
@@ -143,7 +143,9 @@ impl StackUpdate<'_> {
             .map(drop)
     }
 
-    /// Begins to delete the stack. If an earlier delete has failed, the resource is retained, so that the stack can still be deleted.
+    /// Begins to delete the stack. The `DeletionPolicy` in the template decides about the resource: it is `Retain` for
+    /// an update, and `Delete` for a delete. If an earlier delete of the stack has failed, the resource is retained in
+    /// any case, so that the stack can still be deleted.
     async fn delete(&self, status: &str) -> ProviderResult<()> {
         let retained_logical_id =
             (status == "DELETE_FAILED").then_some(self.stack.resource.logical_id.as_str());

@@ -14,7 +14,12 @@ use crate::clients::ssm::ParameterStore;
 use crate::clients::{ec2, route53};
 
 /// How EC2 lists the values of a parameter type. `item_path` is the path to the elements in the response, and
-/// `value_element` is the child that has the value.
+/// `value_element` is the child that has the value. For the path `["vpcSet", "item"]` and the child `vpcId`, this
+/// response has the value `vpc-0a1b2c3d`:
+///
+/// ```text
+/// <vpcSet><item><vpcId>vpc-0a1b2c3d</vpcId></item></vpcSet>
+/// ```
 struct Ec2Listing {
     type_name: &'static str,
     action: &'static str,
@@ -147,7 +152,8 @@ impl<'a> AccountResources<'a> {
     }
 
     /// Returns an attribute of the resource that a value names. The list is empty if there is no such
-    /// resource, or if it does not have this tag.
+    /// resource, or if it does not have this tag. For example, a rule with `Fn::ValueOf` asks for the `VpcId` of a
+    /// subnet, or for `Tags.Team`.
     pub(crate) async fn attribute_of(
         &self,
         type_name: &str,

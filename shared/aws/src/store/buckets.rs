@@ -274,6 +274,8 @@ impl<'a> Bucket<'a> {
     async fn missing_settings(&self) -> Result<Vec<Setting>> {
         let current = self.read_settings().await?;
         let mut missing = self.wanted_settings();
+        // A setting that somebody has given another value is not missing, such as suspended versioning or a partial
+        // public access block. The exception is encryption without the KMS key that the installation names.
         missing.retain(|setting| match setting {
             Setting::PublicAccessBlock => current.blocks_all_public_access.is_none(),
             Setting::Versioning => current.versioning.is_none(),
@@ -328,6 +330,7 @@ impl<'a> Bucket<'a> {
         let failure = Failure::from_sdk(&error);
         match failure.status {
             Some(404) => Ok(false),
+            // S3 gives the same answer for a bucket of this account if the role may not list it.
             Some(403) => Err(self.owned_by_other_account()),
             // A bucket with this name exists in another region.
             Some(301) => Err(self.in_other_region()),
@@ -361,7 +364,8 @@ impl<'a> Bucket<'a> {
         }
     }
 
-    /// Tags the bucket as created by cdkd, because nothing else about it says so.
+    /// Tags the bucket as created by cdkd. cdkd deletes or cleans only asset buckets that it has created, and if the
+    /// user has chosen the name, only this tag says so.
     async fn tag_as_own(&self) -> Result<()> {
         let build_error = |error| {
             Error::new(

@@ -141,6 +141,7 @@ fn changed_settings(change: &Change<'_>) -> Map<String, Value> {
         if change.removes(property)
             && let Some(default) = value_after_removal(property)
         {
+            // The default is written as in a template, so it is converted like a project with only this property.
             input.extend(all_settings(&json!({ property: default })));
         }
     }
@@ -236,6 +237,7 @@ fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> OrStop<
     let mut input = webhook_parameters(name, project);
     if let Some(Value::Object(given)) = project["Triggers"].get("ScopeConfiguration") {
         let mut scope = lower_camel_case(given);
+        // The API requires the scope, but a template may leave it out.
         scope.entry("scope").or_insert(json!("GITHUB_ORGANIZATION"));
         input.insert("scopeConfiguration".into(), Value::Object(scope));
     }
@@ -274,6 +276,7 @@ fn can_update_webhook_in_place(before: &Value, desired: &Value) -> bool {
 
     let old_triggers = &before["Triggers"];
     let new_triggers = &desired["Triggers"];
+    // `UpdateWebhook` has no parameter for the scope.
     if old_triggers.get("ScopeConfiguration") != new_triggers.get("ScopeConfiguration") {
         return false;
     }

@@ -3,6 +3,8 @@
 //!
 //! For example, a load balancer takes two and a half minutes, but its listeners need only its ARN, which is known after a second.
 //! So a step waits for each dependency either until it is *done*, or only until it is *usable*.
+//!
+//! This concerns the steps within one stack. The *early creates* of new stacks are another matter (`run::early`).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -41,6 +43,7 @@ pub(crate) fn early_needs(
     for step in applies {
         let in_depends_on: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
         let needs_all_done = serves_live_requests(step);
+        // These dependencies come from references alone. One in `DependsOn` is never a reason to start early.
         let referred_to = step.needs.iter().filter(|need| !in_depends_on.contains(*need));
         let skips_indirect_needs =
             reads_new_queue(step, referred_to.filter_map(|need| steps_by_id.get(need).copied()));

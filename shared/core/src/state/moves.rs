@@ -8,6 +8,16 @@
 //! `run/moves/changes.rs` makes both notes. They are in the resource's field `metadata.cdkd`, which `cdkd_metadata`
 //! reads and `change_cdkd_metadata` writes. The clean-up of `Old` removes the departure once `New` has published its
 //! outputs, and the commit of `New` removes the arrival. A rename within one stack has only an arrival.
+//!
+//! In the example above, the notes are:
+//!
+//! ```text
+//! in Old: "departure": {"to": {"stack": "New", "logicalId": "Bucket"}, "deletionPolicy": "Delete"}
+//! in New: "arrival": {"from": {"stack": "Old", "logicalId": "Bucket"}, "published": false}
+//! ```
+//!
+//! A note may have a form that this version of cdkd cannot read. `destination` and `arrival` then return `None`, but
+//! `owns` and `arrived_resources` still count the note, because they only ask whether the field `is_absent`.
 
 use std::fmt;
 
@@ -151,7 +161,8 @@ impl ResourceState {
         self.deletion_policy = if had_policy { policy } else { Field::Absent };
     }
 
-    /// Removes the note that the resource is moving to another stack.
+    /// Removes the note that the resource is moving to another stack. The deletion policy stays `Retain`, so the caller
+    /// has to restore it first, or to set that of the template.
     pub fn cancel_departure(&mut self) {
         self.change_cdkd_metadata(|metadata| metadata.departure.set(None));
     }
@@ -176,7 +187,8 @@ impl Record {
             .map(|(id, _)| id)
     }
 
-    /// Returns the stacks at the other end of this stack's unfinished moves.
+    /// Returns the stacks at the other end of this stack's unfinished moves, one for each move. After a rename within
+    /// the stack, that is the stack itself.
     pub fn move_partners(&self) -> Vec<StackName> {
         let destination_stacks = self.departures().into_iter().map(|(_, destination)| destination.stack);
         let arrivals = self.resource_states().filter_map(|(_, state)| state.arrival());

@@ -3,6 +3,9 @@
 //! A user may write a logical id (`Table1234`), a qualified id (`Data.Table1234`) or a construct path (`Data/Table`).
 //! Before the stacks are planned, the functions here find the resources that are meant, and mark them in their
 //! stacks.
+//!
+//! A name may match no resource, or several. `mark_recreated` then refuses the run, `mark_allowed_leftovers` allows
+//! nothing, and `qualified_names` leaves the name as it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +43,8 @@ impl Names<'_> {
 }
 
 /// Returns `names`, with each name that matches exactly one recorded resource replaced by `Stack.LogicalId`. Any other
-/// name stays as it is. `paths` has an element for each stack.
+/// name stays as it is. The search for moves needs the names of `--allow-data-loss` in this form. `paths` has an
+/// element for each stack.
 pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Paths]) -> Vec<String> {
     names.iter().map(|name| qualified_name(name, stacks, paths)).collect()
 }
@@ -68,6 +72,8 @@ pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack],
         for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
             let names = Names { key: stack.key(), paths };
             let record = &stack.record;
+            // A stack without such a leftover has nothing to allow, and cannot make a name ambiguous. In a stack that
+            // has such a leftover, the name is compared with all resources.
             if !has_leftover_that_needs_consent(record) {
                 continue;
             }
@@ -157,6 +163,7 @@ fn find_only_match<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Resul
 /// the first.
 fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
     let schema = provider::schema_of(type_name)?;
+    // cdkd generates only optional names. A required `Name` comes from the template, and so would be the same again.
     let needs_name = schema.required.iter().any(|property| property == "Name");
     if needs_name && schema.create_only.iter().any(|path| path.to_string() == "Name") {
         return Err(refusal(name, "the new resource would need the same name as the existing one")

@@ -24,6 +24,7 @@ const MAX_LISTED: usize = 5;
 
 /// The deploys among which a commit is looked for.
 pub struct CommitSearch<'s> {
+    /// The name of the app. It narrows the search only if `stacks` has no patterns.
     pub app: Option<&'s str>,
     pub stacks: &'s NamedStacks,
 }
@@ -93,16 +94,18 @@ impl CommitSearch<'_> {
         if !run.is_deploy() || run.changed.is_empty() {
             return false;
         }
-        // The `owner` of a run is a digest of its app name. `owner_of` ignores its second argument, the caller, if the
-        // app has a name.
+        // The `owner` of a run is a digest of its app name. If the app has a name, the caller plays no part in it.
+        let any_caller = "";
         match (self.app, &run.owner) {
-            (Some(app), Some(owner)) if self.stacks.patterns.is_empty() => *owner == owner_of(Some(app), ""),
+            (Some(app), Some(owner)) if self.stacks.patterns.is_empty() => {
+                *owner == owner_of(Some(app), any_caller)
+            }
             _ => true,
         }
     }
 
-    /// Refuses a commit whose runs have different stacks, as when a pipeline deploys it to each stage separately. The
-    /// user has to say which run is meant.
+    /// Refuses a commit whose runs have different stacks, as when a pipeline deploys it to each stage separately. It
+    /// also refuses an abbreviation with which several commits begin. The user has to say which run is meant.
     fn check_covers_all_runs(
         &self,
         commit: &str,

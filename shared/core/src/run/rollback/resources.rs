@@ -9,6 +9,12 @@
 //! resources these runs have left in place.
 //!
 //! Moves between stacks are always traced, whether or not a stack has a list.
+//!
+//! This module refuses a rollback in three cases:
+//!
+//! - `refusals_of_departures`: a resource has moved to a stack outside of the rollback, and would be created again.
+//! - `refusals_of_arrivals`: a resource has moved into a stack of the rollback, and no stack would keep it.
+//! - `refusals_of_unknown_predecessors`: a replaced resource with data was retained, but its physical id is unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +88,9 @@ pub fn resources_by_stack(
     Ok(resources_by_stack)
 }
 
-/// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had.
+/// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had. It is listed as
+/// retained, so that the plan reuses it instead of creating one. An id that the earlier revision lacks is skipped here,
+/// because the rollback needs no resource for it.
 fn use_given_ids(
     rollback_resources: &mut RollbackResources,
     stack: &StackToRestore,
@@ -160,7 +168,8 @@ struct Replay<'p> {
     vacant: Vec<ResourceLocation>,
     /// The changes that have retained a resource, each with the original location of that resource.
     retaining_changes: Vec<(ResourceLocation, &'p Change)>,
-    /// The identities of all resources that the stacks own.
+    /// The identities of all resources that the stacks have on record now, except those that have moved away. An
+    /// earlier resource that is not among them has left the stacks, and `last_removal` says how.
     owned_identities: BTreeSet<String>,
 }
 
@@ -550,6 +559,7 @@ impl<'p> Replay<'p> {
                  neither stack would have the resource",
                 trace.original
             );
+            // If the history does not name the run, the command in the hint has a placeholder.
             let run = self.last_kept_run(former_stack, point, log).unwrap_or("RUN");
             return refusal(message).hint(hint_of_earlier_move(run));
         }
@@ -585,9 +595,11 @@ impl<'p> Replay<'p> {
 
             let id = trace.original.address();
             let type_name = state.type_name();
+            // The present resource stands in for the old one, so its recorded `UpdateReplacePolicy` decides.
+            let no_policy_in_template = None;
             let was_retained = trace.last_step == Some(Operation::Replace)
                 && holds_data(type_name)
-                && replacement_policy(None, state, type_name).retains();
+                && replacement_policy(no_policy_in_template, state, type_name).retains();
             let is_predecessor_known = rollback_resources.retained.contains_key(id)
                 || stack.record.pending_resources().any(|(pending_id, _)| pending_id == id);
             if was_retained && !is_predecessor_known && stack.earlier_type(id) == Some(type_name) {

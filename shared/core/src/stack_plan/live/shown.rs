@@ -1,7 +1,11 @@
 //! Hides the texts in a resource's live properties that may be secrets, before a drift report shows or stores them.
 //!
 //! People type secrets into environment variables and parameters in the console, and cdkd does not know these values. So it
-//! judges each text by its path and its form.
+//! judges each text by its path and its form. For example, the `Runtime` of a function is shown, but a text in
+//! `Environment.Variables` is hidden, unless it has the form of an ARN, an IP address or an id of AWS.
+//!
+//! A path at which the template has a secret is always hidden. For any other text, `may_be_secret` has the rules, and
+//! the first one that applies decides.
 
 use serde_json::Value;
 
@@ -95,6 +99,8 @@ fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
     text.len() > MAX_SHOWN_LENGTH || has_dynamic_reference
 }
 
+/// Whether a path is inside the tags, or inside a list of settings such as `LoadBalancerAttributes`. These are shown,
+/// although the `Value` of their pairs would otherwise count as user data.
 fn is_in_tags_or_settings(schema: &TypeSchema, path: &[String]) -> bool {
     let Some(property) = path.first() else { return false };
     let is_tags = schema.tagging.as_ref().is_some_and(|tagging| property == tagging.property.top());
@@ -128,6 +134,8 @@ fn is_safe_document(path: &[String]) -> bool {
 }
 
 /// Whether the value at a path is arbitrary user data, such as an environment variable, or is inside such data.
+/// `compare.rs` also asks this, because AWS does not interpret such a value. So a change here also changes which
+/// differences count as drift.
 pub(super) fn is_user_defined(schema: &TypeSchema, path: &[String]) -> bool {
     if path.iter().any(|name| USER_DATA_MEMBERS.contains(&name.to_lowercase().as_str())) {
         return true;

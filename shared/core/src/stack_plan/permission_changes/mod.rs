@@ -29,8 +29,8 @@ use crate::state::Record;
 
 /// Returns each permission that the plan widens.
 ///
-/// `ids_with_denials` has the result of the function of that name. It tells whether an identity loses a `Deny` when it loses a managed
-/// policy or leaves a group.
+/// `denying` has the result of `ids_with_denials`. It tells whether an identity loses a `Deny` when it loses a managed
+/// policy or leaves a group. The loss of a `Deny` widens permissions too.
 ///
 /// A value may still change during the deploy, such as the response of a custom resource that a policy uses. `at_worst`
 /// has the properties of such resources, with these values as unknown. Any other resource is compared by the desired
@@ -43,13 +43,14 @@ pub(crate) fn widened(
     let others = Others::from_plan(plan, denying);
     let policies_of_deleted_holders = managed_policies_of_deleted_holders(plan);
     let predecessors = predecessors_of_new_policies(plan, at_worst);
-    let superseded: BTreeSet<&ResourceAddress> = predecessors.values().map(|old| &old.id).collect();
+    // A predecessor is compared with its successor below, so its own delete is skipped.
+    let predecessor_ids: BTreeSet<&ResourceAddress> = predecessors.values().map(|old| &old.id).collect();
 
     let mut permissions = Vec::new();
     for step in plan.steps() {
         let changes_only_record =
             matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Retain);
-        if changes_only_record || superseded.contains(&step.id) {
+        if changes_only_record || predecessor_ids.contains(&step.id) {
             continue;
         }
 
@@ -153,9 +154,10 @@ pub(crate) fn ids_with_denials(record: &Record) -> impl Iterator<Item = String> 
 
 /// What the comparison of one resource needs to know about the other resources of the stack.
 struct Others<'p> {
-    /// The physical ids of the holders that the plan deletes.
+    /// The physical ids of the holders that the plan deletes. All other holders of a policy are its *surviving* ones.
     deleted: BTreeSet<&'p str>,
-    /// The physical ids of the holders that the plan replaces and then deletes.
+    /// The physical ids of the holders that the plan replaces and then deletes. `all_have_successors` tells from them
+    /// whether a policy only passes from old holders to their replacements.
     replaced: BTreeSet<&'p str>,
     /// The physical ids of the resources that have a `Deny` statement, and the names of the groups that hold such a
     /// policy.

@@ -2,6 +2,10 @@
 //!
 //! For example, if `postgres://app:hunter22@db` becomes `postgres://app:{{resolve:…}}@db`, then `hunter22` is probably the
 //! secret. A plan reads no secrets, so it cannot be sure. It masks every value that a secret may have replaced.
+//!
+//! In this file, a text *has a secret* if it contains a dynamic reference or the mask `***`. `Pieces` splits such a
+//! text into its secrets and the plain text around them, the `literals`. `EarlierSecrets::compare` is the place to
+//! start.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -105,7 +109,7 @@ impl EarlierSecrets {
         let mut comparison = Comparison { found: self, removed: Vec::new(), has_new_secret: false };
         comparison.compare_values(before, after);
         // For example, `Environment.PASSWORD` is removed, and `Auth.Token` is new and has a secret. The walk cannot
-        // pair the two, but the removed value may be that secret.
+        // pair the two, but the removed value may be that secret. It is masked in this resource only.
         if comparison.has_new_secret {
             for value in comparison.removed {
                 self.local.extend(possible_secrets(&value));
@@ -133,6 +137,7 @@ impl EarlierSecrets {
         }
     }
 
+    /// Whether nothing was found. `local` alone tells, because whatever adds to `everywhere` adds to `local` too.
     pub fn is_empty(&self) -> bool {
         self.local.is_empty()
     }
@@ -271,7 +276,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// Compares values of different forms, such as a number and a reference, or an object and its JSON as text.
+    /// Compares values of different forms, such as a number and a reference, or an object and its JSON as text. Unlike
+    /// `possible_secrets`, this includes booleans and ARNs, because here a secret has taken the very place of `before`.
     fn compare_other_forms(&mut self, before: &Value, after: &Value) {
         for text in scalars(before).iter().filter(|text| !Pieces::split(text).is_only_secrets()) {
             self.found.add(text.clone());
