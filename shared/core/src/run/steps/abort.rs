@@ -272,10 +272,10 @@ mod tests {
         let plain = Error::new(Code::ServiceUnavailable, "m");
         let of = |stack: &str| Error::new(Code::StackLocked, "m").detail("stack", stack);
         let table = [
-            (&one[..], plain.clone(), "A:failed:Attempt(Failed)"),
+            (&one[..], plain.clone(), "A:failed:FailedDeploy(Failed)"),
             (&one, Error::new(Code::DataLossRefused, "m"), "A:failed:JournalWithoutClaims"),
             (&one, Error::new(Code::RefusedByRule, "m"), "A:failed:JournalWithoutClaims"),
-            (&one, failure("rolledBack"), "A:rolledBack:Attempt(RolledBack)"),
+            (&one, failure("rolledBack"), "A:rolledBack:FailedDeploy(RolledBack)"),
             (
                 &three,
                 plain.clone(),
@@ -304,17 +304,17 @@ mod tests {
             (
                 &three,
                 plain.clone().location(&crate::TemplateLocation::stack("C")),
-                "A:notStarted:JournalWithoutClaims B:notStarted:JournalWithoutClaims C:failed:Attempt(Failed)",
+                "A:notStarted:JournalWithoutClaims B:notStarted:JournalWithoutClaims C:failed:FailedDeploy(Failed)",
             ),
             (
                 &midway,
                 plain,
-                "A:deployed:JournalWithoutClaims B:failed:Attempt(Failed) C:notStarted:JournalWithoutClaims",
+                "A:deployed:JournalWithoutClaims B:failed:FailedDeploy(Failed) C:notStarted:JournalWithoutClaims",
             ),
             (
                 &midway,
                 of("A"),
-                "A:deployed:JournalWithoutClaims B:failed:Attempt(Failed) C:notStarted:JournalWithoutClaims",
+                "A:deployed:JournalWithoutClaims B:failed:FailedDeploy(Failed) C:notStarted:JournalWithoutClaims",
             ),
             (&[], of("A"), ""),
         ];
