@@ -485,9 +485,20 @@ fn no_manifest_hides_a_test() {
                 continue;
             }
 
-            assert_eq!(grep(test, &manifest.replace("Cargo.toml", "src")), "", "{manifest}");
+            for file in grep(test, &manifest.replace("Cargo.toml", "src")).lines() {
+                let source = fs::read_to_string(workspace::root().join(file)).unwrap();
+                let is_harmless = setting.contains("doctest") && has_only_text_blocks(&source);
+                assert!(is_harmless, "{manifest} hides a test in {file}");
+            }
         }
     }
+}
+
+/// Whether all fenced blocks in the comments of a file are marked as `text`. Rustdoc runs none of those.
+fn has_only_text_blocks(source: &str) -> bool {
+    let comments = source.lines().map(|line| line.trim_start_matches([' ', '/', '!']));
+    let mut opening_fences = comments.filter(|comment| comment.starts_with("```")).step_by(2);
+    opening_fences.all(|fence| fence == "```text")
 }
 
 /// The functions are required to be built on these packages, so none may be replaced to save build time.
