@@ -72,6 +72,7 @@ impl Publishing<'_> {
         let bucket = &job.file.bucket;
         let key = &job.file.key;
         let Some(bucket_index) = self.index.published_to(bucket) else { return false };
+        // An object that `collect-garbage` is deleting has to be published again, even if it still exists.
         if !bucket_index.contains(key) || self.being_deleted.assets.contains(key) {
             return false;
         }
@@ -89,7 +90,8 @@ impl Publishing<'_> {
         etag.is_some_and(|etag| bucket_index.is_unchanged(key, &etag, &job.wanted))
     }
 
-    /// Lists the parts of a bucket that contain the jobs' keys, within a limited number of pages.
+    /// Lists the parts of a bucket that contain the jobs' keys, within a limited number of pages. `is_published` asks
+    /// separately for each key that these pages do not reach.
     async fn list_around_keys(&self, bucket: &str, jobs: &[&Job<'_>]) -> Result<Listing, Refusal> {
         let mut wanted_keys: Vec<&str> = jobs.iter().map(|job| job.file.key.as_str()).collect();
         wanted_keys.sort_unstable();

@@ -22,8 +22,8 @@ use serde_json::{Map, Value};
 
 use crate::IN_FLIGHT;
 
-/// Removes the stacks without resources from the selection (requirement T16). An empty stack that has no record gets
-/// only a notice. The empty stacks that have a record are returned, and count as removed from the app.
+/// Removes the stacks without resources from the selection (requirement T16). Such a stack gets only a notice if it has
+/// no record. The stacks that have a record have been emptied. They are returned, and count as removed from the app.
 pub(crate) async fn leave_out_empty(
     invocation: &Invocation,
     selection: &mut Selection,
@@ -55,7 +55,6 @@ pub(crate) async fn configure_and_check(
     input: &DeployInput,
 ) -> Result<BTreeSet<String>> {
     for stack in &mut selection.stacks {
-        // The stack takes the tags and the notification topics of the input.
         stack.apply_tags_and_topics(input);
         // CDK generates a role through which stacks in other accounts read this stack's outputs. `admit_readers` lets
         // cdkd in those accounts assume the role. A redeploy, a rollback or an adoption uses templates that are already
@@ -223,7 +222,8 @@ fn check_template(
     Ok(Error::collect(unknown_types_per_stack)?.into_iter().flatten().collect())
 }
 
-/// Succeeds if the error, and every error combined in it, has this code. Otherwise returns the error.
+/// Succeeds if the error, and every error combined in it, has this code. Otherwise returns the error. A combined error
+/// has the code of only one of its errors, so that code alone could hide the others.
 fn ignore_only(code: Code, error: Error) -> Result<()> {
     if has_only_code(&error, code) { Ok(()) } else { Err(error) }
 }

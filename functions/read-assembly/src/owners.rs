@@ -40,6 +40,7 @@ pub(crate) async fn refusals_of_cloudformation_stacks(
         let adopt_command = NextCommand::adopt(
             keys_in_cloudformation.iter().copied().filter(|other| other.region == key.region),
         );
+        // The answer only selects the hint, so a failed request does not matter.
         let is_being_adopted = invocation.cloudformation.is_being_adopted(key).await.unwrap_or(false);
         let hint = if is_being_adopted {
             format!(
@@ -77,7 +78,7 @@ async fn deployed_only_by_cloudformation<'r>(
         match invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await {
             Ok(has_resources) => Ok(has_resources.then_some(key)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
-            // Without the permission to ask, cdkd deploys as if there were no CloudFormation.
+            // After any other error, such as a missing permission, cdkd deploys as if there were no CloudFormation.
             Err(_) => Ok(None),
         }
     });

@@ -33,6 +33,7 @@ const RECORDS_AT_ONCE: usize = 1000;
 /// Returns `{batchItemFailures}` for a batch, and `{rebuilt: [{region, exports, changed, references}]}` for a
 /// request. `references` is the number of records that `references.json` knows.
 pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
+    // A batch from SQS has `Records`. An event that comes straight from EventBridge has `detail`.
     if event.get("Records").is_some() || event.get("detail").is_some() {
         return handle_events(&event, &invocation).await;
     }
@@ -171,6 +172,7 @@ async fn update_index(
     let write_outcome = invocation
         .index
         .change(region, async |index| {
+            // If another writer was faster, the closure runs again, and so reads the records anew.
             record_reads = Some(read_and_update_entries(index, keys, invocation).await);
 
             // `lookup` skips an entry whose producer is in another region. No import can use such an entry, so its name

@@ -26,7 +26,7 @@ use crate::saving::alarm_monitoring;
 #[derive(Deserialize)]
 pub(crate) struct Payload {
     run: Run,
-    /// All stacks, as the last steps have returned them.
+    /// All stacks, as the last steps have returned them. `finish` needs only the digests of their documents from here.
     stacks: Vec<StackRef>,
     /// A summary for each stack, in the order of the levels.
     #[serde(rename = "rows")]
@@ -76,6 +76,7 @@ pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<
         conclude(invocation, &run, &config, &summaries, ends, error).await
     };
 
+    // This logs a deploy that has changed something. `conclude` logs one that has not.
     let update_log = log_if_complete(invocation, &run, &summaries);
     let (response, responses_deleted, ()) =
         futures::join!(Box::pin(write_conclusion), delete_responses, Box::pin(update_log));
@@ -157,7 +158,8 @@ async fn read_stack_end(
     let documents = invocation.runs.documents(run);
     let key = summary.key();
     if let Some((_, report)) = unchanged.result_for(&key) {
-        // If recovering an earlier run has left secrets behind here, the action `sweep` deletes them.
+        // The run has found the stack unchanged, and so has called no handler for it. If recovering an earlier run has
+        // left secrets behind here, the action `sweep` deletes them.
         return Ok(StackEnd { report: Some(report.clone()), may_have_called_handlers: false });
     }
 

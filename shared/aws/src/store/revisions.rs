@@ -4,8 +4,18 @@
 //! state record names the current revision. The *history* has an entry for each recent deploy, which names the revision
 //! before that deploy, so that a rollback can return to it.
 //!
-//! Earlier releases of cdkd stored no revision, but a separate *template* for each stack and nested stack. This module
-//! also lists and deletes these templates.
+//! Earlier releases of cdkd stored no revision, but a separate *template* for each stack and nested stack. A failed
+//! deploy stores the templates that it has attempted. This module also lists and deletes both kinds of templates.
+//!
+//! The stack's own folder, `cdkd-templates/{prefix}/{stack}/{region}/`, has these objects:
+//!
+//! ```text
+//! revisions/{digest}.json
+//! history/{time}~{occasion}~{revision before}~{run}.json    an entry
+//! history/trimmed.json                                      the trimmed marker: older entries have been deleted
+//! history/failed.json                                       the failure marker: the last deploy has failed
+//! template.json                                             the template of an earlier release
+//! ```
 //!
 //! A *version* here is always an S3 version of an object. To clean up, a caller lists the versions (`list`), selects
 //! those that nothing needs (`obsolete`), and deletes them (`delete`).
@@ -120,6 +130,7 @@ impl<'a> Revisions<'a> {
     /// Lists all versions of the templates of nested stacks.
     pub async fn list_nested(self) -> Result<Vec<StoredObject>> {
         let mut listed = self.list_folder(self.key.nested_templates(self.prefix)).await?;
+        // The listed prefix ends before the region, so it also covers nested stacks in other regions.
         listed.retain(|object| match Kind::classify(&object.key, self.prefix) {
             Some(Kind::Template(nested_stack)) => nested_stack.region == self.key.region,
             _ => false,
@@ -305,6 +316,7 @@ impl<'a> Revisions<'a> {
     /// Deletes exactly the listed S3 versions, by their version ids. A later run may write the same key again, but that
     /// creates a new version, which a delayed request of this run cannot delete.
     pub async fn delete(self, listed: impl IntoIterator<Item = &StoredObject>) -> Result<()> {
+        // Only the documents of runs have no version id, and they are not in this bucket.
         let versions =
             listed.into_iter().filter_map(|object| Some((object.key.clone(), object.version.clone()?)));
         self.store.remove_versions(self.bucket, &versions.collect::<Vec<_>>()).await

@@ -55,7 +55,7 @@ impl KeptResources {
             || schema::lookup(state.type_name()).is_some_and(|schema| schema.name.is_some());
         if has_own_name {
             // The physical id always counts. For example, a deleted table `files` is recognized by that name, even if a
-            // bucket `files` stays.
+            // bucket `files` stays. The id of a part counts unless it is borrowed.
             texts.retain(|text| text == state.id() || !is_borrowed_text(state, text));
         } else {
             // The parent's id is in the properties, as for a bucket policy, or belongs to a dependency. For example, a
@@ -133,7 +133,8 @@ fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
     type_name.ends_with(stem)
 }
 
-/// Whether `text` contains `name`, but not as a part of a longer name: `jobs` is not in `jobs-dead`.
+/// Whether `text` contains `name`, but not as a part of a longer name: `jobs` is not in `jobs-dead`. Callers
+/// search a value for the ids and ARNs of a resource with it.
 pub(crate) fn contains_name(text: &str, name: &str) -> bool {
     let is_name_character = |c: char| c.is_alphanumeric() || c == '-' || c == '_';
     !name.is_empty()

@@ -72,7 +72,8 @@ pub fn consumers<'r>(
         let is_in_same_region = key.region == producer.region;
 
         if is_in_same_region && is_within(key.stack.as_str(), &producer.stack) {
-            // This is the producer or a stack nested in it. Without `only_exports`, all of its exports count.
+            // This is the producer or a stack nested in it. Without `only_exports`, all of its exports count, including
+            // those that a run has already marked as withdrawn.
             if only_exports.is_none() {
                 producer_exports.extend(extract.exports.keys().chain(&extract.withdrawing).cloned());
             }
@@ -82,6 +83,7 @@ pub fn consumers<'r>(
             with_unknown_imports.push(key.clone());
         }
 
+        // A record may be readable while its imports are not. That may hide a consumer too.
         let reads = extract.reads.as_ref().map_err(|error| unreadable_error(producer, key, error))?;
         for import in &reads.imports {
             if !may_be_from_producer(import, producer) {
@@ -436,8 +438,8 @@ fn undetermined(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
     .detail("producer", producer.stack.as_str())
 }
 
-/// Refuses to destroy stacks while others import from them. One error names all of these consumers. `scans`
-/// must not contain consumers that are destroyed too.
+/// Does the same as `refuse` for a destroy of several producers, with one error that names the consumers of all.
+/// `scans` must not contain consumers that are destroyed too.
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError` if a scan found consumers (requirement E34).
@@ -458,6 +460,7 @@ pub(crate) fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
 
     // `refuse` takes only one producer, so it gets the first producer with the consumers of all. Its hint and its list
     // of consumers are then complete. If there are several producers, only the message has to be replaced.
+    // The scan has consumers, so `refuse` always fails here.
     let Err(error) = refuse(first_producer, &combined_scan, Intent::Destroy) else { return Ok(()) };
     if producers_in_use.len() == 1 {
         return Err(error);

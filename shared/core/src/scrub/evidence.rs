@@ -8,8 +8,9 @@
 //! cdkd itself always writes references. A value in its own documents has therefore come from the app, from AWS or from the
 //! handler of a custom resource. Only a record that another tool has written can have leaked it.
 //!
-//! The scrub first fills the evidence with [`Evidence::add_stack`] and [`Evidence::add_version`]. The cleaner then asks `obstacle` about
-//! each match.
+//! The cleaner asks `obstacle` about each match. The scrub adds the records and revisions that have matches with
+//! [`Evidence::add_version`]. If there may be a leak, it adds what is deployed with [`Evidence::add_stack`], and
+//! searches again.
 
 use std::collections::BTreeSet;
 
@@ -38,20 +39,23 @@ use crate::value::Secret;
 #[derive(Clone, Default)]
 pub struct Evidence {
     /// What AWS shows to everybody: the account, the region, and the identifiers and attributes that it has chosen.
+    /// A value of a dynamic reference that is found here is no leak, even if it is a credential.
     public_ids: KnownTexts,
     /// What a deploy of the same app starts from: its templates and parameters, and the attributes of handlers that they use.
     deploy_inputs: KnownTexts,
-    /// The properties and outputs that the last deploy has computed.
+    /// The properties and outputs that the last deploy has computed. The next deploy may need these texts too.
     computed: KnownTexts,
     /// The values that the app shows in outputs on purpose. See [`declared_outputs`].
     declared_outputs: BTreeSet<String>,
-    /// Every text that is known to have another source than a secret, including the texts of earlier deploys.
+    /// Every text that is known to have another source than a secret, including the texts of earlier deploys. Unlike
+    /// `public_ids`, it clears only settings, plain words and numbers.
     explained: KnownTexts,
     /// The ids and the attributes that the handlers of custom resources have chosen themselves, and not taken from their properties.
     chosen_by_handlers: KnownTexts,
-    /// What other tools have written into records.
+    /// What other tools have written into records. A text that is found here may have been copied out of a secret.
     from_other_tools: KnownTexts,
-    /// Whether any version of a record was written by another tool than cdkd.
+    /// Whether any version of a record was written by another tool than cdkd. If so, a seeming match by chance may be
+    /// a leak, and the scrub reads more evidence.
     has_foreign_records: bool,
     /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
     references_in_outputs: BTreeSet<String>,
@@ -238,6 +242,7 @@ impl Evidence {
         self.explained.add_all(&document["stackName"]);
 
         let Some(record) = record else { return };
+        // Unlike in `add_own_record`, the ids do not become `public_ids`, so they cannot clear a generated credential.
         for (_, state) in record.resources() {
             add_chosen_by_aws(&mut self.explained, state);
             add_create_only_properties(&mut self.explained, state);
@@ -310,7 +315,8 @@ impl Evidence {
                 self.deploy_inputs.add(&credential);
             }
             for (name, value) in state.attributes() {
-                // `templates_json` is compact JSON. An attribute is written as `["Id","Name"]` in `Fn::GetAtt`, or as `Id.Name`.
+                // `templates_json` is compact JSON. An attribute is written as `["Id","Name"]` in `Fn::GetAtt`, or as
+                // `Id.Name`. Both patterns are open at the end, so they match a longer name such as `Name.Key` too.
                 let as_list = format!("{},\"{name}", json!(id));
                 let with_dot = format!("{id}.{name}");
                 if templates_json.contains(&as_list) || templates_json.contains(&with_dot) {

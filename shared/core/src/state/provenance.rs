@@ -33,12 +33,14 @@ pub struct Provenance {
     /// Whether one of the resources failed to stabilize after the value was published. No stack may use the value then.
     #[serde(rename = "failed", skip_serializing_if = "std::ops::Not::not")]
     pub has_failed: bool,
-    /// In a consumer, the logical ids of the resources that were given the value, if these are known.
+    /// In a consumer, the logical ids of the resources that were given the value, if these are known. An earlier value
+    /// stays in `holds` while one of them may still have it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users: Option<BTreeSet<String>>,
 }
 
-/// The values by the names of their exports.
+/// The values by the names of their exports. An export may have several, because resources of a consumer can still
+/// have an earlier value.
 pub type Provenances = BTreeMap<String, Vec<Provenance>>;
 
 impl Provenance {

@@ -19,6 +19,7 @@ impl Engine<'_> {
     /// Waits until AWS has finished the resources behind the imported values, and fails if it could not finish one. The `provenance`
     /// of an import lists these resources. While AWS works on one, its state has a request token of Cloud Control (`stabilizing`).
     pub(crate) async fn wait_for_imports(&self, imported: &Imported) -> Result<End> {
+        // A failure that the producer has already recorded needs no request to AWS.
         for (export, import) in &imported.exports {
             if import.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {
                 let problem =
@@ -28,6 +29,7 @@ impl Engine<'_> {
         }
 
         for (producer, fingerprints) in possibly_unfinished_resources(imported) {
+            // There is nothing to wait for if the producer has no record, or if this run destroys it.
             let Some(record) = self.host.other_stack(&producer).await? else { continue };
             for (logical_id, state) in record.resource_states() {
                 let Some(token) = state.stabilizing() else { continue };
@@ -37,6 +39,7 @@ impl Engine<'_> {
 
                 let problem = match self.wait_for_stabilization(token).await? {
                     Stabilization::Yes => continue,
+                    // AWS is still working, and the time of this invocation is spent.
                     Stabilization::No => return Ok(End::Unfinished),
                     Stabilization::Failed => "AWS could not finish provisioning",
                     Stabilization::Unknown => "AWS refused cdkd's request for the status of",

@@ -34,13 +34,13 @@ const FIX_FUNCTION_HINT: &str =
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Rules {
-    /// The stacks that change only by a saved plan.
+    /// The stacks that change only by a saved plan (the installation's parameter `SavedPlanStacks`).
     pub saved_plans: Vec<String>,
-    /// The stacks that lose data only if the input names the resource.
+    /// The stacks that lose data only if the input names the resource (`NamedDataLossStacks`).
     pub named_losses: Vec<String>,
-    /// The stacks whose plans the review function has to allow.
+    /// The stacks whose plans the review function has to allow (`ReviewedStacks`).
     pub reviewed: Vec<String>,
-    /// The ARN of that function.
+    /// The ARN of that function (`ReviewFunction`). Without it, `reviewed` has no effect.
     pub function: Option<String>,
 }
 
@@ -102,7 +102,8 @@ pub fn saved_plan_rule_in_words(stacks: &[String]) -> String {
     )
 }
 
-/// Returns the plan id of a destroy. It is a digest of the steps of all stacks, so nothing has to be stored.
+/// Returns a digest of the steps of a destroy in all stacks. `RunPlan::id_of_destroy` derives the plan id from it, so
+/// the plan of a destroy need not be stored. Earlier versions of cdkd have printed this digest itself as the plan id.
 pub(crate) fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
     let mut steps_by_stack = BTreeMap::new();
     for plan in plans {
@@ -125,7 +126,7 @@ pub fn review_request(run: &Run, action: Action, claims: &Claims, stack_views: &
 }
 
 /// Interprets the response of the review function, or the reason why it failed. Only `"allow": true` lets the run
-/// continue.
+/// continue. A refusal looks like `{"allow": false, "reasons": ["the bucket is public"]}`.
 pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
     match response {
         Ok(response) if response["allow"] == true => Ok(()),

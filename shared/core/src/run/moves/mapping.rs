@@ -2,6 +2,8 @@
 //!
 //! An entry such as `"Old.Table": "New.Table"` moves one resource, and `"Old": "New"` renames a whole stack. The
 //! selection of stacks and the planning of moves use the entries for the account and region of the run.
+//!
+//! A file may also have construct paths. `paths.rs` has translated them before the entries are parsed here.
 
 use std::collections::BTreeSet;
 
@@ -50,7 +52,8 @@ pub(super) fn malformed(text: &str) -> Error {
 pub struct Mapping {
     /// The entries for this account and region.
     pub own: Vec<Entry>,
-    /// The entries for other accounts and regions, each with the name of its environment.
+    /// The entries for other accounts and regions, each with its environment, such as `123456789012/eu-west-1`. They
+    /// move nothing. `unmade.rs` refuses the run if one of them fits its stacks, and so has the wrong environment.
     pub foreign: Vec<(Entry, String)>,
 }
 
@@ -82,17 +85,17 @@ impl Mapping {
     }
 
     /// Returns the final destination of an entry. A file may have the moves of several deploys, such as A to B and B
-    /// to C. So the entries are followed until they reach a location that the app has. If they never do, the result
-    /// is `entry.to`.
+    /// to C. So the entries are followed until they reach a location that `is_final` accepts, such as one that the app
+    /// has. If they never do, the result is `entry.to`.
     pub fn destination(
         &self,
         entry: &Entry,
-        is_in_app: impl Fn(&ResourceLocation) -> bool,
+        is_final: impl Fn(&ResourceLocation) -> bool,
     ) -> ResourceLocation {
         // The limit ends a cycle, such as two resources that swap their ids.
         let max_steps = self.own.len() + 1;
         let chain = std::iter::successors(Some(entry.to.clone()), |location| self.next_location(location));
-        chain.take(max_steps).find(is_in_app).unwrap_or_else(|| entry.to.clone())
+        chain.take(max_steps).find(is_final).unwrap_or_else(|| entry.to.clone())
     }
 
     /// Returns where one entry sends a location: an entry for the resource itself, or else a rename of its stack.

@@ -113,7 +113,7 @@ pub fn outcome(operation: RunOperation, summaries: &[StackSummary], failed: bool
 }
 
 /// Whether at least one stack has published changes, and all others are unchanged or have published too. Deletes may
-/// still be pending.
+/// still be pending. The log of deploys marks such a deploy as complete, for later rollbacks.
 pub fn is_complete(summaries: &[StackSummary]) -> bool {
     summaries.iter().any(has_published)
         && summaries.iter().all(|summary| has_published(summary) || summary.outcome == Outcome::Unchanged)
@@ -171,7 +171,7 @@ impl CauseShortener<'_> {
         utf16_length(&cause.to_string()) <= self.limit
     }
 
-    /// Returns the forms that list every stack, from the longest to the shortest.
+    /// Returns the forms that list every stack: the full cause, and then the results of steps 1 to 4 of `cause`.
     fn forms_with_all_stacks(&self) -> [Value; 5] {
         let Cause { message, hint, details, .. } = &self.full_cause;
         let no_details = Map::new();

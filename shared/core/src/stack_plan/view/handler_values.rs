@@ -23,8 +23,9 @@ use crate::{json, schema};
 pub(crate) struct HandlerValues {
     /// By returned value, the reference that people see in its place, such as `Data/Lookup.Token`.
     pub(super) references: BTreeMap<String, String>,
-    /// The reference for each value that is also hidden in the JSON: values that look generated, and credentials that an earlier
-    /// version of cdkd has recorded in plain text.
+    /// The replacement for each value that is also hidden in the JSON: values that look generated, and credentials that
+    /// an earlier version of cdkd has recorded in plain text. Unlike in `references`, it is the complete text, such as
+    /// `${Data/Lookup.Token}` or `${a part of Data/Lookup.Token}`.
     credentials: BTreeMap<String, String>,
 }
 
@@ -50,13 +51,14 @@ impl HandlerValues {
 
     /// Adds one value of the response for the custom resource `state`.
     fn add_value(&mut self, record: &Record, state: &ResourceState, reference: &str, value: &str) {
-        // A text that the plan shows anyway, as a property or in a physical id, needs no hiding.
+        // The plan shows the properties anyway, so a text that repeats one needs no hiding.
         if is_in_properties(state, value) {
             return;
         }
         self.references.entry(value.to_owned()).or_insert_with(|| reference.to_owned());
 
         for part in generated_parts(value) {
+            // The JSON keeps a part that it has anyway, in a physical id or a property.
             let is_in_physical_id = record.resource_states().any(|(_, other)| other.id().contains(part));
             if is_in_physical_id || is_in_properties(state, part) {
                 continue;
@@ -69,6 +71,7 @@ impl HandlerValues {
 
     /// Takes the credentials out of a view, so that its JSON does not have them either.
     pub fn hide_credentials(&self, view: &mut StackView) {
+        // A whole value has to be replaced before its parts, or it would no longer be found.
         let mut longest_first = Vec::from_iter(&self.credentials);
         longest_first.sort_by_key(|(plain, _)| std::cmp::Reverse(plain.len()));
 

@@ -25,9 +25,9 @@ use crate::state::tree::{self};
 use crate::state::{Change, Record};
 
 impl Planned {
-    /// Returns the intent of a deploy, which the handshake checks against the records of other stacks. `sources` are
-    /// the stacks that this stack imports from, `claims` are the names that it is about to export for the first time,
-    /// and `export_loss` has the exports that are removed or get other values.
+    /// Returns the intent of a deploy, which the handshake checks against the records of other stacks. In the result,
+    /// `sources` are the stacks that this stack imports from, `claims` are the names that it is about to export for the
+    /// first time, and `export_loss` has the exports that are removed or get other values.
     pub fn intent(&self) -> StackIntent {
         let key = &self.plan.key;
         let claims =
@@ -143,7 +143,9 @@ pub fn roll_back_intent(
     let mut record_action = RecordAction::Save;
     for (path, record) in records.all_records_mut() {
         let found = records_before.get(path);
-        export_state::roll_back_intent(record, found, begun.withdrawn(path));
+        // These exports stay withdrawn, because the earlier run may have deleted their resources.
+        let withdrawn_by_earlier_run = begun.withdrawn(path);
+        export_state::roll_back_intent(record, found, withdrawn_by_earlier_run);
         // The refused run has used no import. `AsFound` restores the imports that the record had before.
         let no_reads = Reads::default();
         let action = record_imports(record, &no_reads, Save::AsFound { found });
