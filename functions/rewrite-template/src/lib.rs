@@ -48,6 +48,7 @@ struct Response {
 
 /// See `statemachine/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    // A large run keeps its lists of stacks in S3, because payloads are limited in size. `with_wave_queue` hides that.
     with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
 }
 
@@ -69,9 +70,11 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     );
     let markers = markers?;
 
-    let own_storage =
+    // Despite its name, `OwnStorage` is not the storage that a marker names. It lists the buckets and repositories that
+    // the user provides.
+    let user_storage =
         OwnStorage { allowed: &settings.own_asset_storage, reserved: &settings.reserved_buckets() };
-    let storages = AssetStorages::new(&assembly, &settings.account, markers.clone(), own_storage);
+    let storages = AssetStorages::new(&assembly, &settings.account, markers.clone(), user_storage);
 
     // Writing the documents is harmless, so it need not wait for the check. If both fail, the check's error is
     // reported.
@@ -261,6 +264,8 @@ async fn rewrite_stack(
     };
     stack.config.templates.asset_count = assets.len();
     stack.assets = assets;
+
+    // A run that only publishes assets deploys no template, so it has none to rewrite.
     if redirections.is_empty() || assembly.publish_only {
         return Ok(stack);
     }
@@ -275,8 +280,8 @@ async fn rewrite_stack(
     let stack_id = placeholder_stack_id(&invocation.settings.account, &key);
     let lookups = assembly.config.early_lookups(&key);
 
-    // Give the parameters their values. `evaluate` then repeats the rewrite until it has all values that it looks
-    // up.
+    // `bind` gives the parameters their values. `evaluate` then repeats the rewrite until it has all values that it
+    // looks up.
     let with_parameter_values = invocation.lookups.bind(inputs, &record, &stack_id, lookups).await?;
 
     let rewritten = invocation

@@ -37,6 +37,9 @@ pub(crate) async fn remove(
     let (current, old): (Vec<&StoredObject>, Vec<_>) =
         in_state_bucket.into_iter().partition(|object| object.current);
     let mut to_delete: BTreeSet<(String, String)> = old.into_iter().filter_map(key_and_version).collect();
+
+    // A current object is rewritten under the lock of its stack. The other kind of owner is a run, whose documents
+    // are all in the runs bucket.
     if let Owner::Stack(key) = &examined.owner
         && !current.is_empty()
     {
@@ -161,7 +164,8 @@ async fn remove_revision(
         return Ok(());
     };
     let cleaned = knowledge.clean(&Kind::Revision(key.clone()), object, &revision.body)?;
-    if cleaned.new_body.is_none() {
+    let has_replaceable_secret = cleaned.new_body.is_some();
+    if !has_replaceable_secret {
         return Ok(());
     }
 
@@ -208,6 +212,8 @@ async fn is_in_progress(invocation: &Invocation, scrub_run: &Run, name: &str) ->
         return Ok(false);
     }
 
+    // The ARN of an execution ends with `:cdkd-{operation}:{name}`. The name does not say which state machine has run,
+    // so both are asked.
     let Some((arn_prefix, _)) = scrub_run.execution.rsplit_once(":cdkd-") else { return Ok(false) };
     for operation in ["deploy", "destroy"] {
         let execution = format!("{arn_prefix}:cdkd-{operation}:{name}");

@@ -18,7 +18,8 @@ use super::{
     lambda_permission, text,
 };
 
-/// Each child type, with the property that names its parent.
+/// Each child type, with the property that names its parent. The parent is the resource at which calls take turns. For
+/// a method, that is the whole API, and not the API resource in which it has its place (`CONTAINER_PROPERTIES`).
 const PARENT_PROPERTIES: &[(&str, &str)] = &[
     (api_gateway_deployment::STAGE, "RestApiId"),
     (api_gateway_deployment::TYPE.name, "RestApiId"),

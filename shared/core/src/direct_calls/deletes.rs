@@ -44,8 +44,8 @@ pub(crate) fn patch_before_delete(type_name: &str, properties: &Value) -> Option
 }
 
 /// For a security group rule whose id was not recorded, returns the identifier that [`first_request`] needs:
-/// `{group}|{permission as JSON}`. Returns `None` for any other type, for a physical id that does not begin with `sg-`,
-/// and for properties that cannot be converted.
+/// `{group}|{permission as JSON}`. The physical id of such a rule begins with the id of its group (`sg-`), while the id
+/// of a rule begins with `sgr-`. Returns `None` for any other resource, and for properties that cannot be converted.
 pub fn rule_identifier(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
     if !is_deleted_as(type_name, ServiceDelete::Rule) || !physical_id.starts_with("sg-") {
         return None;
@@ -80,7 +80,7 @@ fn is_deleted_as(type_name: &str, way: ServiceDelete) -> bool {
 }
 
 /// Whether the service goes on with a delete after it has answered, as RDS does for a cluster. Such a delete has to be
-/// polled.
+/// polled. This is false for a volume, where `poll_request` waits for the snapshot and not for the delete.
 pub fn takes_time(type_name: &str) -> bool {
     delete_action(type_name).is_some_and(|delete| delete.describe.is_some())
 }
@@ -130,7 +130,7 @@ pub fn first_request(
     }
     match delete_action(type_name) {
         Some(delete) => delete_request(delete, identifier, snapshot, options),
-        // The only other case is a volume.
+        // The only other case is a volume, because `identifiers` returns nothing to delete for `Nothing`.
         None => volume_snapshot_request(identifier, snapshot),
     }
 }

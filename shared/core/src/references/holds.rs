@@ -7,7 +7,15 @@
 //!
 //! Each value is a [`Provenance`]: the digest of the value, its *source resources* in other stacks, such as the table,
 //! and its users in this stack, such as the function. A value without a digest stands for any value that the export has
-//! ever had. `Provenances` lists the values by export name.
+//! ever had. `Provenances` lists the values by export name. While the function `Api` may have either ARN, the
+//! record has:
+//!
+//! ```text
+//! "holds": {"TableArn": [
+//!   {"value": "{digest of the new ARN}", "resources": {"{fingerprint of the new table}": []}, "users": ["Api"]},
+//!   {"value": "{digest of the old ARN}", "resources": {"{fingerprint of the old table}": []}, "users": ["Api"]}
+//! ]}
+//! ```
 //!
 //! A save has three steps: `combine` computes the values from the old record, the caller updates the lists of imports, and
 //! `set` stores the values.
@@ -73,7 +81,7 @@ pub(super) fn combine(
     now: &Reads,
     leftovers: Option<&BTreeSet<ResourceAddress>>,
 ) -> Provenances {
-    // Only tests switch a safeguard off.
+    // Only tests switch a safeguard off. Without this one, all earlier values are kept.
     let leftovers = if Safeguard::ForgetEarlierValues.is_on() { leftovers } else { None };
     let mut earlier_holds = on_record(record);
     let mut combined = now.holds.clone();

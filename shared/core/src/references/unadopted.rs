@@ -35,7 +35,8 @@ use crate::value::{Node, Secret};
 /// key has these fields:
 ///
 /// - `of` is the logical id of the unadopted resource.
-/// - `call` identifies the update that has last written the resource.
+/// - `call` identifies the update that has last written the resource. After the adoption it is empty, and
+///   `advance_removal` sets it to the deletion policy.
 /// - `macro` is the macro that the resource needs, if any.
 const OWNER_KEY: &str = "cdkd:remains";
 /// The key under which the template of a resource import keeps the unadopted resources as they were before macros ran,
@@ -108,11 +109,7 @@ impl<'a> Address<'a> {
 pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Option<Value> {
     // A template cannot say that a secret is in another account or region, as it may be after `Fn::GetStackOutput`. Nor
     // can it refer to a secret that AWS has generated, of which the record has only a mask.
-    let has_inexpressible_secret = properties
-        .secrets()
-        .iter()
-        .any(|secret| **secret != Secret::own(secret.token.as_str()) || secret.token == MASK);
-    if has_inexpressible_secret {
+    if !properties.secrets().into_iter().all(is_plain_dynamic_reference) {
         return None;
     }
 
@@ -135,6 +132,11 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
     // `Fn::GetAtt` cannot reach it.
     let expression = with_expressions(&properties.stored().ok()?, &secret_attributes);
     if refers_to_attribute_store(&expression) { None } else { Some(expression) }
+}
+
+/// Whether the text of a dynamic reference says everything about a secret, so that a template can repeat it.
+fn is_plain_dynamic_reference(secret: &Secret) -> bool {
+    *secret == Secret::own(secret.token.as_str()) && secret.token != MASK
 }
 
 /// Whether a value has a dynamic reference to an *attribute store*, a secret in which cdkd keeps secret attributes.
@@ -235,7 +237,8 @@ impl UnadoptedResources {
     }
 
     /// Removes the `Address` from each resource that the record places in the CloudFormation stack `stack_name`, but
-    /// that is not among these resources. The resource itself stays in the record.
+    /// that is not among these resources. The resource itself stays in the record. `cdkdctl release` calls this before
+    /// `check_release`, which handles the opposite mismatch.
     pub fn clear_stale_addresses(&self, stack_name: &str, record: &mut Record) {
         let mut stale: Vec<(ResourceAddress, ResourceState)> = Vec::new();
         for (id, state) in record.resource_states() {
@@ -412,6 +415,7 @@ fn properties_after_adoption(
     let deployed_properties = template["Resources"][logical_id]["Properties"].as_object();
     for (name, expression) in deployed_properties.into_iter().flatten() {
         let value = if is_literal(expression) { Some(expression) } else { recorded_properties.get(name) };
+        // The record lacks a property whose expression gave `AWS::NoValue`.
         let Some(value) = value else { continue };
 
         // In `custom_properties`, the secrets are already expressions that CloudFormation can evaluate.

@@ -9,7 +9,11 @@
 //! them.
 //!
 //! The key of a field is `{number}-{label}`. The label says what kind of value the field has. For example, `3-part-2c`
-//! is the third value: a part of an attribute that was split at commas (hexadecimal `2c`).
+//! is the third value: a part of an attribute that was split at commas (hexadecimal `2c`). The record then has:
+//!
+//! ```text
+//! {{resolve:secretsmanager:cdkd-attributes/{digest}:SecretString:3-part-2c::}}
+//! ```
 
 use std::collections::BTreeSet;
 
@@ -96,7 +100,8 @@ pub fn is_kept_on_suspicion(secret: &Secret) -> bool {
     store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART_LABEL))
 }
 
-/// Whether a secret is an attribute that is known to be a credential.
+/// Whether a secret is an attribute that is known to be a credential. This is not the opposite of
+/// `is_kept_on_suspicion`: both are false for a secret that a handler has only repeated (`REPEATED_SECRET_LABEL`).
 pub fn is_kept_credential(secret: &Secret) -> bool {
     store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL_LABEL))
 }
@@ -238,7 +243,11 @@ impl AttributeStore {
     }
 
     /// Keeps the data of a custom resource's response with `NoEcho`, together with the execution that has received it.
-    /// `call` is the client token of the call, by which `response` finds the data again.
+    /// `call` is the client token of the call, by which `response` finds the data again. The field has this form:
+    ///
+    /// ```text
+    /// 4-response-{call}: {execution} {"Password":"hunter2"}
+    /// ```
     pub(crate) fn keep_response(&mut self, call: &str, execution: &str, data: &Value) {
         self.keep(&Zeroizing::new(format!("{execution} {data}")), &format!("{RESPONSE_LABEL}-{call}"));
     }
@@ -286,6 +295,7 @@ impl AttributeStore {
     /// split at the usual delimiters, so that templates can still split it. A plain word such as `prod` stays visible,
     /// because it may become part of a resource's name.
     fn conceal_setting(&mut self, text: &str) -> String {
+        // Only a text of letters stays visible, so a number such as a port is concealed.
         let is_plain_word = is_plain_word_or_number(text) && text.chars().all(char::is_alphabetic);
         if is_plain_word {
             return text.to_owned();

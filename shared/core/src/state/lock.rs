@@ -1,5 +1,10 @@
 //! Reads and writes `lock.json`, the object in S3 that keeps two runs from changing the same stack. The format is that of the
-//! npm tool `cdkd`, which may share the bucket, with the additional fields `execution` and `nonce`.
+//! npm tool `cdkd`, which may share the bucket, with the additional fields `execution` and `nonce`:
+//!
+//! ```text
+//! {"formatVersion": 1, "owner": "cdkd@e1", "timestamp": 1796070352000, "expiresAt": 1796072152000,
+//!  "operation": "deploy", "execution": "arn:aws:states:…:execution:cdkd-deploy:e1", "nonce": "…"}
+//! ```
 //!
 //! [`decide`] says what a run does about an existing lock. The caller carries this out with requests that are
 //! conditional on the `ETag`. It never deletes a lock in order to create a new one (requirement L3).
@@ -102,6 +107,7 @@ impl Lock {
             format!("if nothing is deploying the stack, remove the lock with {}", NextCommand::unlock(key));
         let mut lock: Self =
             format::read(body).map_err(|why| why.into_error(&format!("the lock of {key}"), &repair_hint))?;
+        // `to_bytes` writes the version itself, so it must not be kept as an unknown field too.
         lock.unknown.shift_remove("formatVersion");
         Ok(lock)
     }

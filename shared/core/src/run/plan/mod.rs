@@ -110,6 +110,7 @@ pub struct Destruction {
 }
 
 impl<'c> RunPlan<'c> {
+    /// Leaves `dropped` and `left_alone` empty. For a deploy, `RunPlanner` fills them afterwards.
     fn new(
         config: &'c RunConfig,
         guards: Guards,
@@ -130,10 +131,9 @@ impl<'c> RunPlan<'c> {
             keys,
         };
 
-        // Both calls only set flags in the steps. The first marks a data store that stays in AWS unused while the app
-        // gets a new one. The second makes an update fail instead of losing data, if only AWS knows whether it needs a
-        // replacement.
+        // This marks the step of a data store that stays in AWS unused, while the app gets a new, empty one.
         plan.mark_empty_successors(former_producers);
+        // If only AWS knows whether an update needs a replacement, this makes the update fail instead of losing data.
         plan.forbid_uncertain_replacements();
         plan
     }
@@ -216,7 +216,7 @@ impl StackPlan {
             }
         }
 
-        // The reads above lack the outputs whose values are not known yet.
+        // The reads above lack the outputs whose values are not known yet. `later_outputs` has their producers.
         for producer in self.plan().imports.later_outputs.values().map(root_stack_of) {
             if producer != *self.key() {
                 edges.insert(Edge { kind: EdgeKind::Read, consumer: self.key().clone(), producer });

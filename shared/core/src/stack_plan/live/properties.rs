@@ -37,7 +37,7 @@ pub(crate) struct LiveProperties {
     /// The recorded properties, from which `properties` was derived.
     recorded: Value,
     pub properties: Value,
-    /// Where they differ from the record.
+    /// Where `properties` differs from the record. The differences of the `withheld` properties are not listed.
     pub differences: Vec<Difference>,
     /// The properties that keep their recorded values, because their live values must not go into a template.
     pub withheld: Vec<String>,
@@ -74,7 +74,7 @@ fn overlay(target: &mut Value, recorded: &Value, live: &Value) {
         (Value::Object(target), Value::Object(recorded), Value::Object(live))
             if !is_function_call(target) =>
         {
-            // Drop the members that were removed in AWS.
+            // The members that were removed in AWS are dropped. A member that only `target` has stays.
             target.retain(|name, _| live.contains_key(name) || !recorded.contains_key(name));
             for (name, value) in live {
                 let before = recorded.get(name).unwrap_or(&Value::Null);
@@ -111,7 +111,8 @@ pub(crate) struct LiveModel<'a> {
     state: &'a ResourceState,
     model: Value,
     foreign_texts: ForeignTexts,
-    /// The texts that the app itself has given to the resource.
+    /// The texts that the app itself has given to the resource, even in a failed update. The record has them in plain
+    /// text, so they may go into a template.
     own_texts: BTreeSet<&'a str>,
 }
 
@@ -135,8 +136,9 @@ impl<'a> LiveModel<'a> {
     pub fn properties(&self) -> LiveProperties {
         let type_name = self.state.type_name();
         let recorded = without_resource_attributes(type_name, self.state.properties().clone());
-        let comparison = self
-            .compare_leniently(&without_resource_attributes(type_name, deployed(self.state)), &self.model);
+        // The template needs the dynamic references of the record, but the comparison needs masks in their place.
+        let recorded_with_masks = without_resource_attributes(type_name, deployed(self.state));
+        let comparison = self.compare_leniently(&recorded_with_masks, &self.model);
 
         // The template has to match AWS, so differences that are no drift count too.
         let all_differences = [comparison.deployed, comparison.others].concat();
@@ -399,12 +401,16 @@ impl<'a> LiveModel<'a> {
 
     /// Whether the schema says what a text is for. In a document without a schema, such as the arguments of a job, it may be anything.
     fn has_known_meaning(&self, path: &[String]) -> bool {
-        // A text has a known meaning if it belongs directly to a top-level property, is in a tag, or is a member of an
-        // object that the schema describes. `has_free_names` returns `None` for any other object.
+        // `*` stands for an item of a list. So the texts at `Layers.*` belong directly to the top-level property.
         let last_name_position = path.iter().rposition(|segment| segment != "*").unwrap_or_default();
-        last_name_position == 0
-            || self.is_tags(&path[0])
-            || self.schema.shapes.has_free_names(&path[..last_name_position]).is_some()
+        let is_top_level = last_name_position == 0;
+        if is_top_level || self.is_tags(&path[0]) {
+            return true;
+        }
+
+        // `has_free_names` returns `None` unless the schema describes the object. Its answer does not matter here.
+        let containing_object = &path[..last_name_position];
+        self.schema.shapes.has_free_names(containing_object).is_some()
     }
 }
 

@@ -29,6 +29,7 @@ pub struct Difference {
     pub after: Option<Value>,
 }
 
+/// Whether AWS gets the same for both values. `None` stands for a missing value, and equals only another `None`.
 pub(crate) fn is_same(value_type: ValueType<'_>, before: Option<&Value>, after: Option<&Value>) -> bool {
     match (before, after) {
         (Some(before), Some(after)) => value_type.is_same(before, after),
@@ -157,7 +158,8 @@ fn compare_by_key(
         }
     }
 
-    // A removed item has its position in the path, because its name may have become a secret, and only values are masked.
+    // The path of a removed item has its position instead of its name. Secrets are masked only in values, not in paths,
+    // and the name may have become a secret.
     for (index, old_item) in old.iter().enumerate() {
         if new.iter().all(|item| item[key] != old_item[key]) {
             compare(item_type, Some(old_item), None, &format!("{location}.{index}"), changes);
@@ -194,7 +196,8 @@ fn compare_in_order(
 
     for operation in capture_diff_slices(Algorithm::Myers, &old_texts, &new_texts) {
         let (_, old_range, new_range) = operation.as_tag_tuple();
-        // If as many items are added as removed, each is shown as an edit of the item at its position.
+        // If as many items are added as removed, each is shown as an edit of the item at its position. Unchanged items
+        // take this branch too, and `compare` finds no difference in them.
         if old_range.len() == new_range.len() {
             for (old_index, new_index) in old_range.zip(new_range) {
                 compare(

@@ -54,6 +54,7 @@ fn warning_about_reader(plan: &StackView, stack: &str, reads: &[&Reader], effect
         "whose resource may be deleted"
     };
 
+    // A reader in CloudFormation is listed only for a loss, so its effect need not be checked.
     if reads.iter().all(|read| read.is_in_cloudformation) {
         return format!(
             "{stack} may read {read_values}, {loss_in_words}. Before you deploy, check that no CloudFormation stack \
@@ -100,6 +101,7 @@ fn has_new_value(plan: &StackView, read: &Reader) -> bool {
 
 /// Describes the value that is read, as in "the name of Data/Orders", or else names its output.
 fn value_in_words(plan: &StackView, read: &Reader) -> String {
+    // `holds` says what an output stands for. It is unrelated to the field of that name in a state record.
     if let Some(description) = &read.holds {
         return description.clone();
     }

@@ -44,7 +44,7 @@ pub struct RequiredReads {
     /// The regions whose records are needed even without `all_records`, to check that new export names are free.
     pub regions: BTreeSet<Region>,
     /// Whether the locks of other tools are needed, because such a tool may be about to record an import. They have to
-    /// be read before the records.
+    /// be read before the records. This is set exactly if the run scans for consumers, and implies `all_records`.
     pub locks: bool,
     /// For each stack, the exports that the run removes from its proxy stack. CloudFormation is asked who imports them.
     pub proxy_exports_to_check: BTreeMap<RecordKey, Vec<ExportName>>,
@@ -93,9 +93,10 @@ pub struct ExternalState<'s> {
     pub partners: BTreeMap<RecordKey, Record>,
     /// The records of the producers that could be read, with their construct paths.
     pub producers: &'s [(Record, Paths)],
-    /// For each stack, a resource that it deletes and that CloudFormation manages too.
+    /// For each stack in `RequiredReads::doomed`, a resource that it deletes and that CloudFormation manages too.
     pub in_cloudformation: BTreeMap<RecordKey, SharedWithCloudFormation>,
     pub predictions: &'s [Prediction],
+    /// For each stack, the manual changes that its updates overwrite, among the resources that `UpdateReads` selects.
     pub hotfixes: BTreeMap<RecordKey, StackHotfixes>,
     /// The stacks that are to be handed over, and that CloudFormation has not imported.
     pub not_imported: &'s [RecordKey],
@@ -188,6 +189,7 @@ impl RunPlan<'_> {
             return true;
         }
 
+        // A run that stops to ask needs the readers too, because a user has to confirm that they may lose a value.
         let shows_readers = self.is_plan_shown() || self.guards.stops_to_ask;
         if shows_readers && (stack.may_delete() || stack.reason().leaves()) {
             return true;
