@@ -152,6 +152,7 @@ async fn find_newcomers(
     mover: &Mover,
 ) -> Result<Vec<Newcomer>> {
     let mut planned_stacks = planned_stacks(stacks)?;
+    // In a real run, this is empty, so the search may import even an export that has left its template.
     let dropped = dropped_during_search(&planned_stacks);
     let mut newcomers = Vec::new();
     for stack in stacks {

@@ -164,7 +164,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     let (record_saved, on_record_saved) = oneshot::channel();
 
     // `commit_deploy` needs this listing only at its end. A future does nothing until it is polled, so `start_listing`
-    // polls a shared copy while the lock and the record are read.
+    // polls a shared copy while the lock and the record are read. A destroy makes its own listing, in `delete_records`.
     let revision_listing = revisions.list().shared();
     let start_listing = async {
         if run.operation == RunOperation::Deploy {
@@ -305,9 +305,10 @@ async fn commit_deploy(
     // part of the root's revision. Only earlier versions of cdkd and failed deploys store them in the folders of the
     // nested stacks, so these folders are rarely listed.
     let had_nested_stacks = begun.nested().next().is_some();
-    let had_no_stored_revision = plan.stored_templates.is_empty();
+    // The list is also empty if the run changes every template, which only costs a needless listing.
+    let may_lack_stored_revision = plan.stored_templates.is_empty();
     let may_delete_nested_stack = !plan.deletes.is_empty();
-    let needs_listing_of_nested = had_nested_stacks && (had_no_stored_revision || may_delete_nested_stack);
+    let needs_listing_of_nested = had_nested_stacks && (may_lack_stored_revision || may_delete_nested_stack);
     let listing_of_nested =
         async { if needs_listing_of_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
     let (changed, root_objects, nested_objects) = futures::join!(saving, revision_listing, listing_of_nested);
@@ -325,6 +326,7 @@ async fn commit_deploy(
     }
     .summary(&records.record);
     let outputs = Some(records.record.outputs_of_template());
+    // The report calls the resources that AWS is still creating `settling`.
     let settling = stabilizing_resources(&records.record).into_iter().map(String::from).collect();
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
     Ok((Ended { execution, summary, report, without_handlers }, obsolete))
@@ -349,7 +351,8 @@ async fn save_and_index(
     stabilization::write_stabilizing_resources(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
     if is_migrated && !changed {
-        // The first deploy after an upgrade raises the version of a record, even if nothing else changes.
+        // `save` has found nothing to write. But the first deploy after an upgrade raises the version of a record, even
+        // if nothing else changes.
         records.rewrite().await?;
     }
 

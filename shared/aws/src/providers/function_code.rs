@@ -26,7 +26,9 @@ pub struct FunctionCode<'a> {
 /// The result of hashing an asset.
 pub enum AssetHash {
     Known(CodeHash),
+    /// The bucket does not have the asset.
     Missing,
+    /// The time ran out before the whole asset was read.
     OutOfTime,
 }
 
@@ -40,7 +42,8 @@ impl FunctionCode<'_> {
         response.map_err(|failure| failure.into_error(&format!("read the function `{name}`")))
     }
 
-    /// Downloads the archive of a function from the presigned URL that Lambda has returned.
+    /// Downloads the archive of a function from the presigned URL that Lambda has returned. Drift detection needs it
+    /// for inline code, which has no asset whose hash it could compare.
     pub async fn download(&self, location: &str) -> Result<Vec<u8>> {
         let config = clients::retrying(&self.aws.config, self.region);
         match http::send(&config, None, Request::new("GET", location), http::query_error).await {

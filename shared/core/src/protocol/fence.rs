@@ -28,8 +28,8 @@
 //!
 //! A machine may run another one inside itself, such as [`Hold`] to check the lock. `step(now, Vec::new())` starts the
 //! inner machine, which has no replies to handle yet. A method named `continue_…` passes on the requests of the inner
-//! machine, and goes on when the inner machine has ended. The reply `Written(None)` means that another writer was
-//! faster.
+//! machine, and goes on when the inner machine has ended. The output of `Hold` says whether it has renewed the lock.
+//! The reply `Written(None)` means that another writer was faster.
 
 use std::time::Duration;
 
@@ -66,7 +66,8 @@ pub struct Lease {
     pub nonce: String,
     /// The random id of the invocation.
     pub invocation: String,
-    /// The time by which Lambda has surely ended the invocation.
+    /// The time by which Lambda has surely ended the invocation. No fence lasts longer. The field `deadline` of a
+    /// journal entry is something else: the end of that fence.
     pub deadline: Timestamp,
     /// The time until which the invocation can wait for others and still do its own work.
     pub wait_until: Timestamp,
@@ -258,6 +259,8 @@ impl Enter {
         self.enter_state(Entering::Renewing { entered, until }, write)
     }
 
+    /// Notes the stored renewal in `entered`, and checks the lock again. `renew` only builds an entry for the copy of
+    /// the journal in memory, so nothing is written here.
     fn after_fence_renewed(self, now: Timestamp, mut entered: Entered, until: Timestamp) -> Next<Self> {
         let (renewal, _) = self.lease.renew(now);
         entered.with_own_fence.apply(renewal);
@@ -304,6 +307,8 @@ impl Enter {
         self.continue_lock_recheck(lock_check, Entered { has_records, ..entered })
     }
 
+    /// Continues the check of the lock that follows the fence. A success ends the machine. After a failure, the
+    /// invocation first has to take back what it has written to the journal.
     fn continue_lock_recheck(self, next: Next<Hold>, entered: Entered) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
@@ -323,6 +328,7 @@ impl Enter {
         }
     }
 
+    /// Continues a check of the lock that precedes a write of the fence. After a success, the journal is read.
     fn continue_lock_check(mut self, next: Next<Hold>) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
@@ -386,13 +392,13 @@ impl Lease {
     }
 
     /// Returns the error of an invocation that would have to wait for another one longer than it can.
-    fn wait_too_long_error(&self, deadline: Timestamp) -> Error {
+    fn wait_too_long_error(&self, other_fence_end: Timestamp) -> Error {
         let key = &self.key;
-        let until = format_time(deadline);
+        let until = format_time(other_fence_end);
         earlier_invocation_alive(format!(
             "an earlier invocation of cdkd's Lambda function may still be working on {key} until {until}"
         ))
-        .detail("until", deadline)
+        .detail("until", other_fence_end)
     }
 }
 
@@ -604,6 +610,7 @@ pub struct TakeOver {
     /// Whether another invocation may have worked under this lock or the one before it.
     had_earlier_owner: bool,
     invocation: String,
+    /// How often the rewrite of the records was repeated after a conflict.
     rewrites: u32,
     state: TakingOver,
 }

@@ -134,6 +134,7 @@ fn plan_part_changes<'p>(
         if up_to_date.iter().any(|part| part.identity == physical.identity) {
             continue;
         }
+        // An existing part is written under the type and the identifier with which it is on record.
         let existing_part = existing.iter().find(|part| part.identity == physical.identity);
         changes.push(PartChange::Write { key, part: existing_part.unwrap_or(physical) });
     }
@@ -231,6 +232,7 @@ impl Engine<'_> {
         }
 
         let request = target.request(Operation::Create, target.body.clone(), changes_for(&after));
+        // Without `new_ids`, `send_create` never takes the name for new, and so checks whether the attachment exists.
         let no_new_ids = &[];
         self.send_create(request, no_new_ids, &after).await
     }
@@ -326,7 +328,8 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Updates a part, or creates it if it does not exist or the record has no entry for it.
+    /// Updates a part, or creates it if it does not exist or the record has no entry for it. `request` is prepared for
+    /// the update. The create takes its changes for a success, but not those for a failure.
     async fn write_part(
         &self,
         target: &Target<'_>,
@@ -360,6 +363,7 @@ impl Engine<'_> {
         let changes_after_success = request.then.clone();
         // The resource gives the attachment up, so its own properties no longer count.
         let no_state_after = None;
+        // If there is no attachment to write, only the record changes. Only tests switch `HandOver` off.
         if physical.identity.is_attachment()
             && Safeguard::HandOver.is_on()
             && !self.has_gone_with_parent(recorded, physical).await?
@@ -464,6 +468,7 @@ impl Engine<'_> {
             .map(|(name, value)| json!({ "op": "add", "path": format!("/{name}"), "value": value }))
             .collect();
 
+        // The read is needed only if the type has an updatable property that `properties` leave out.
         let is_unset = |name: &str| is_updatable(name) && properties.get(name).is_none();
         if schema.attribute_names().into_iter().any(is_unset) {
             // Another sharer may have set an optional property that these `properties` leave out. A read shows which
@@ -487,6 +492,7 @@ impl Engine<'_> {
         state: &mut ResourceState,
         after: &mut ResourceState,
     ) -> Result<()> {
+        // A type without such a list has nothing to merge.
         let Some(embedded) = &facts(sent.type_name()).identity.embedded else { return Ok(()) };
         let recorded = RecordedResource::live(sent.address, state);
 

@@ -18,7 +18,7 @@ use crate::run::{document, id_in_run};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constructs {
     pub execution: String,
-    /// The constructs by the ids of their stacks, and then by those of their resources.
+    /// The constructs by the ids of their stacks, such as `Api/eu-west-1`, and then by their resources' addresses.
     pub stacks: BTreeMap<String, BTreeMap<ResourceAddress, Construct>>,
 }
 
@@ -41,6 +41,7 @@ impl Constructs {
     }
 
     /// Adds construct paths by the ids of resources. A path that is known already stays. `stack_id` is `name/region`.
+    /// `cdkdctl` adds the paths of deleted resources, which the app no longer has.
     pub fn add_paths(&mut self, stack_id: &str, paths: BTreeMap<ResourceAddress, String>) {
         let constructs = self.stacks.entry(stack_id.to_owned()).or_default();
         for (id, path) in paths {
@@ -62,6 +63,7 @@ impl Constructs {
             let located_parts = parts.iter().map(|part| self.locate(part.clone())).collect();
             return match Error::all(located_parts) {
                 Err(combined) => combined,
+                // `Error::all` succeeds only for an empty list, so this arm is never reached.
                 Ok(()) => error,
             };
         }

@@ -97,7 +97,8 @@ pub enum Work {
     Recover,
 }
 
-/// What a step is to do.
+/// What a step of a plan or of a rollback is to do. `StepLog` keeps it for each step of its schedule, so that the
+/// progress and the ended steps are reported alike for both.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedStep {
     pub type_name: ResourceType,

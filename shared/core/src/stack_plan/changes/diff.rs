@@ -41,6 +41,7 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
     // - AWS or a custom resource has generated the secret (it is `minted`). For example, a property now gets the
     //   password from another custom resource. Both passwords are stored as the same mask.
     let has_secret_notes = state.cdkd_metadata().texts.is_some();
+    // This is only a quick test for these cases. `properties_with_other_secret` makes the exact comparison.
     let may_have_other_secret =
         desired.secrets().iter().any(|secret| has_secret_notes || secret.minted.is_some());
     // `may_deviate` says that AWS may not have the recorded properties, as after drift or a failed update.
@@ -72,6 +73,7 @@ fn force_sending_of_manual_changes(state: &ResourceState, before: &mut Map<Strin
         if let Some(default) = defaults.get(name) {
             before.entry(name).or_insert_with(|| default.clone());
         }
+        // A property that `before` lacks needs no marker. If the template has it, it looks new.
         before.entry(name).and_modify(force_difference);
     }
 }
@@ -147,7 +149,8 @@ fn is_unusual_spelling(text: &str) -> bool {
     text.parse::<i64>().is_ok_and(|number| number.to_string() != text)
 }
 
-/// Makes a value differ from any value in a template, by adding a marker that no template has.
+/// Makes a value differ from any value in a template, by adding a marker that no template has. Despite its name, the
+/// marker also serves for the values of a failed update.
 ///
 /// An object or a list keeps its content and only gets an extra entry. It may have create-only parts, and a difference
 /// in those parts would replace the resource.
@@ -195,7 +198,11 @@ fn has_other_secret(before: Option<&Node>, desired: &Node) -> bool {
 
 /// Creates the patch (RFC 6902) that leads from the last stored properties to the desired ones.
 ///
-/// The patch sets whole top-level properties with `add`, which also overwrites.
+/// The patch sets whole top-level properties with `add`, which also overwrites. For example:
+///
+/// ```text
+/// [{"op": "add", "path": "/Timeout", "value": 30}, {"op": "remove", "path": "/Description"}]
+/// ```
 ///
 /// The live model lacks the write-only properties (requirement P5). So the patch sends them again even if they are
 /// unchanged, where `is_sent_with_every_patch` allows it. The patch has no `remove` for them, because the model has
@@ -322,6 +329,7 @@ fn keeps_earlier_value(schema: &TypeSchema, path: &PropertyPath, desired: &Value
 /// Returns the value of a property without its parts that are both create-only and write-only. The live model lacks these parts,
 /// so AWS would see them as a change that needs a new resource.
 pub fn without_unsendable_parts(schema: &TypeSchema, name: &str, value: &Value) -> Value {
+    // The paths of the schema begin with the name of the property, so the value is wrapped in an object with that name.
     let mut property = json!({ name: value });
     for path in &schema.create_only {
         let is_nested = path.segments().len() > 1;
@@ -386,7 +394,8 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
 /// Whether an operation removes a property that AWS does not have. Somebody may have removed the property by hand, or a failed
 /// update has never set it.
 fn removes_absent_property(operation: &Value, live: &Value) -> bool {
-    operation["op"] == "remove" && patched_property(operation).is_none_or(|name| live.get(&name).is_none())
+    let is_in_aws = patched_property(operation).is_some_and(|name| live.get(&name).is_some());
+    operation["op"] == "remove" && !is_in_aws
 }
 
 /// Copies into each sent property the create-only parts that only the live model has, such as a default that AWS has
@@ -470,6 +479,7 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
             ));
         }
 
+        // A `remove` of the list becomes an `add` here too, which leaves only the items of others.
         if !items_of_others.is_empty() {
             items_to_send.extend(items_of_others);
             *operation = json!({ "op": "add", "path": pointer(&name), "value": items_to_send });

@@ -62,7 +62,8 @@ impl RetainedInAws {
     }
 }
 
-/// A step that needs a name which the stack may have retained.
+/// A step that needs a name which the stack may have retained. `names_possibly_retained` returns these, and the caller
+/// passes them on to `reusable_under_names`.
 pub struct WantedName<'p> {
     step: &'p Step,
     name: Name,
@@ -136,6 +137,7 @@ impl Plan {
             }
         }
 
+        // Unlike in the first loop, the policy of a step does not matter here, because any step may run first.
         let mut names = Vec::new();
         for step in self.creating_steps() {
             let mut wanted = attachments(&step.type_name, &step.desired);
@@ -240,10 +242,10 @@ impl Plan {
 /// Returns the resources that a failed deploy has created, and that are still in the record because their policy has kept them
 /// through its rollback. No successful deploy has had them. With CloudFormation, users delete such resources before they try again.
 pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
-    let published = record.deploy().unwrap_or_default().resources;
+    let of_last_successful_deploy = record.deploy().unwrap_or_default().resources;
 
     // Earlier versions of cdkd did not record the resources of the last successful deploy.
-    if published.is_empty() && record.was_deployed() {
+    if of_last_successful_deploy.is_empty() && record.was_deployed() {
         return BTreeSet::new();
     }
 
@@ -252,7 +254,7 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
         // A resource with an arrival was moved here from another logical id or stack.
         let is_created_here =
             matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none();
-        if published.contains_key(address) || !is_created_here {
+        if of_last_successful_deploy.contains_key(address) || !is_created_here {
             continue;
         }
 
@@ -323,6 +325,7 @@ pub fn predecessors(
     predecessors
 }
 
+/// Whether a step creates a physical resource. A step with `restores` does not, because it takes an existing one back.
 fn makes_new_resource(step: &Step) -> bool {
     matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none()
 }
@@ -386,6 +389,7 @@ fn naming_properties(step: &Step) -> BTreeSet<String> {
 
     let mut properties = BTreeSet::from([name_property.to_owned()]);
     for path in scope {
+        // AWS chooses the read-only parts of an identifier, so the template has no value to compare.
         if !schema.is_read_only(path) {
             properties.insert(path.top().to_owned());
         }
@@ -402,6 +406,8 @@ struct Naming<'s> {
 }
 
 impl<'s> Naming<'s> {
+    /// Finds the property that has the name. It is the one that the schema marks as the name, or else a sole identifier
+    /// that ends with `Name`, or else a create-only property `Name`. Returns `None` if the type has none of them.
     fn from_schema(schema: &'s TypeSchema) -> Option<Self> {
         let identifier: &[PropertyPath] = &schema.primary_identifier;
 
