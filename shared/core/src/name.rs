@@ -183,6 +183,7 @@ macro_rules! reads_as_text {
     };
 }
 
+/// Implements `==` between two types in both directions. `[..]` borrows the `str` of each side.
 macro_rules! compares_as_text {
     ($name:ident, $other:ty) => {
         impl PartialEq<$other> for $name {
@@ -213,7 +214,8 @@ fn is_stack_name_segment(text: &str) -> bool {
 
 name!(
     /// The name of a stack: `[A-Za-z][A-Za-z0-9-]*`, at most 128 characters (CloudFormation API Reference,
-    /// `CreateStack`). The record of a nested stack is called `Parent~LogicalId`, at any depth.
+    /// `CreateStack`). The record of a nested stack is called `Parent~LogicalId`, at any depth. Each
+    /// part between the `~` then has that form, and the whole name has at most 512 characters.
     StackName,
     |text| text_if(text.len() <= 512 && text.split('~').all(is_stack_name_segment), text),
     "stack name (a letter, then letters, digits and `-`, at most 128 characters)"
@@ -399,6 +401,8 @@ impl Region {
 
 /// The key of a record: its stack and its region. Keys sort in the same order as the objects in the state
 /// bucket.
+///
+/// The `prefix` that its methods take is the installation's prefix for keys in the state bucket, such as `cdkd`.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
 )]

@@ -225,8 +225,8 @@ impl Text {
         self.0.iter().find_map(|piece| if let Piece::Unknown(reason) = piece { Some(reason) } else { None })
     }
 
-    /// Replaces dynamic references to `ssm` by their values. `look_up` gets the text of a reference and returns
-    /// `None` if its value is unknown.
+    /// Replaces dynamic references to `ssm`, which are the unknown pieces with `Reason::Parameter`. `look_up` gets the
+    /// text of a reference, and returns the piece that takes its place. If it returns `None`, the piece stays unknown.
     #[must_use]
     pub fn replace_ssm_references(self, look_up: &dyn Fn(&str) -> Option<Piece>) -> Self {
         let is_ssm_reference = |piece: &Piece| matches!(piece, Piece::Unknown(Reason::Parameter { .. }));
@@ -373,6 +373,8 @@ impl Node {
 
     /// Returns how deeply lists and maps are nested: 0 for a string, and 2 for `{"Tags": []}`. A map that
     /// [`Node::to_document`] wraps in `{"$map": …}` counts as two levels.
+    ///
+    /// A resource is refused if its evaluated properties are deeper than `json::MAX_DEPTH`.
     pub fn depth(&self) -> usize {
         match self {
             Node::List(items) => 1 + items.iter().map(Node::depth).max().unwrap_or(0),
@@ -399,6 +401,7 @@ impl Node {
     /// Returns the stored form, in which each unknown part is a text such as ``(known after `Queue.Arn`)``. Plans show
     /// and compare this preview.
     pub fn preview(&self) -> Value {
+        // `Reason::mark` is in `preview.rs`. It puts the reason in parentheses.
         self.stored_with(&Reason::mark)
     }
 
@@ -469,6 +472,12 @@ impl Node {
     /// - `{"$noValue": true}` is `AWS::NoValue`.
     /// - `{"$map": {…}}` is a map that has a key which begins with `$`. So no map of a template is mistaken
     ///   for a special object.
+    ///
+    /// For example, this string consists of plain text, a secret, and the ARN of a queue that is not created yet:
+    ///
+    /// ```text
+    /// {"$text": ["a", {"secret": "{{resolve:ssm-secure:x}}"}, {"unknown": {"pending": "Queue", "attribute": "Arn"}}]}
+    /// ```
     pub fn to_document(&self) -> Value {
         match self {
             Node::Null => Value::Null,

@@ -35,6 +35,7 @@ impl Version {
     }
 }
 
+/// A response of `ListSecretVersionIds`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Page {
@@ -42,6 +43,7 @@ struct Page {
     next_token: Option<String>,
 }
 
+/// A response of `DescribeSecret`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Description {
@@ -82,10 +84,16 @@ impl SecretsManager {
         self.call("GetSecretValue", &input).await
     }
 
-    /// Returns the ids of the versions that have a stage, such as `AWSCURRENT` or `AWSPREVIOUS`.
+    /// Returns the ids of the versions that have a stage, such as `AWSCURRENT` or `AWSPREVIOUS`. Unlike `versions`,
+    /// this needs no paging. The search for leaked secrets uses it to see whether a secret has a new version.
     pub(crate) async fn staged_versions(&self, id: &str) -> Result<Vec<String>, Failure> {
         let found: Description = self.call("DescribeSecret", &json!({ "SecretId": id })).await?;
-        Ok(found.version_ids_to_stages.into_iter().flatten().map(|(id, _)| id).collect())
+        Ok(found
+            .version_ids_to_stages
+            .into_iter()
+            .flatten()
+            .map(|(version_id, _stages)| version_id)
+            .collect())
     }
 
     /// Returns all versions. Those without a stage still have their values until AWS deletes them.

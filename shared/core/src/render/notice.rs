@@ -30,12 +30,14 @@ pub struct EndedExecution {
 }
 
 impl EndedExecution {
-    /// Whether somebody has to look at the run, because it has failed. That does not apply to a dry run, to a run that a newer
-    /// one has superseded, or to a run that has stopped to ask the user.
+    /// Whether the run counts for the CloudWatch alarm on failed runs, because it has failed or timed out. That does
+    /// not apply to a dry run, to a run that a newer one has superseded, or to a run that has stopped to ask the user.
+    ///
+    /// An aborted run does not count either, although its `Notice` reports it as a failure.
     pub fn needs_attention(&self) -> bool {
         let input = parse_json(self.input.as_deref());
-        let has_failed = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
-        if !has_failed || self.has_failed_with(Code::Superseded) {
+        let has_failed_or_timed_out = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
+        if !has_failed_or_timed_out || self.has_failed_with(Code::Superseded) {
             return false;
         }
         !asks_for_dry_run(&input) && !self.has_stopped_to_ask(&input)
@@ -183,6 +185,7 @@ impl Notice {
             chat["content"]["nextSteps"] = json!([cut(&hint, MAX_DESCRIPTION_LENGTH)]);
         }
 
+        // The subject of an email keeps only printable ASCII characters. The title in `chat` keeps all.
         let subject = title.chars().filter(|letter| (' '..='~').contains(letter)).collect();
         Some(Self { title: subject, text: email_lines.join("\n"), chat })
     }
@@ -273,7 +276,7 @@ fn list_of_stacks(names: &[String]) -> String {
     }
 }
 
-/// Returns the beginning of a text. If something is missing, it ends with `...`.
+/// Shortens a text that has more than `max_characters`. It then ends with `...`, which counts towards the limit.
 fn cut(text: &str, max_characters: usize) -> String {
     if text.chars().count() <= max_characters {
         return text.to_owned();

@@ -2,9 +2,12 @@
 //! done, or their resources can be used, and those on the critical path start first. [`CallRate`] says when
 //! they may make their calls.
 //!
-//! A step is identified by the address of its resource. The caller calls [`Schedule::start`] to get each step that is
-//! ready, and [`Schedule::finish`] when it has ended. A resource is *usable* if others can refer to it while its step
-//! still runs. For example, a listener can be created while AWS is still provisioning its load balancer.
+//! A step is identified by the address of its resource. The schedule does not compute the critical path, but gets a
+//! weight with each step. The caller, `Engine::run_steps`, calls [`Schedule::start`] to get each step that is ready,
+//! and [`Schedule::finish`] when it has ended.
+//!
+//! A resource is *usable* if others can refer to it while its step still runs. For example, a listener can be created
+//! while AWS is still provisioning its load balancer.
 //!
 //! A *moment* is a counter and not a time: it records in which order steps became done or usable, so that
 //! [`Schedule::waited_for`] can say what has held a step up.
@@ -201,7 +204,8 @@ impl Schedule {
         self.steps.iter().filter(|step| self.done.contains_key(&step.id)).count()
     }
 
-    /// Whether a step needs nothing more and has not started.
+    /// Whether a step needs nothing more and has not started, even if the schedule is stopped. The caller asks this
+    /// after the last running step has ended, to learn whether the work was interrupted.
     pub fn has_ready(&self) -> bool {
         self.waiting().any(|(_, needs)| needs.is_empty())
     }
@@ -214,6 +218,8 @@ impl Schedule {
 
 /// Whether Lambda has refused an invocation because it is reactivating the function. It does that with functions that nobody has
 /// invoked for weeks (AWS Lambda API Reference, the errors of `Invoke`).
+///
+/// `Schedule` does not use this. It tells the callers of AWS that such a call is worth retrying.
 pub fn is_inactive_function(code: &str) -> bool {
     [
         "CodeArtifactUserDeletedException",

@@ -39,6 +39,8 @@ impl TextBuilder {
             match piece {
                 Piece::Plain(plain) => self.plain.push_str(plain),
                 other => {
+                    // A dynamic reference cannot extend over a secret or an unknown piece, so the text before it can
+                    // be searched now.
                     self.flush();
                     self.finished.push(other.clone());
                 }
@@ -55,7 +57,8 @@ impl TextBuilder {
     fn flush(&mut self) {
         let plain = std::mem::take(&mut self.plain);
         let from_template = std::mem::take(&mut self.from_template);
-        // Most strings have no dynamic reference. They are moved without a copy.
+        // Most strings have no dynamic reference. They are moved without a copy. `HEAD` begins with `{`, so the search
+        // for that byte is only a shortcut.
         if !plain.as_bytes().contains(&b'{') || !plain.contains(HEAD) {
             self.finished.push(Piece::Plain(plain));
             return;

@@ -1,4 +1,7 @@
 //! A manifest (`manifest.json`) lists the artifacts of one assembly.
+//!
+//! A manifest gives paths relative to its own folder. Here they become *canonical*, which means relative to the root of
+//! the outermost assembly. For example, `Api.template.json` in the stage `Prod` is `assembly-Prod/Api.template.json`.
 
 use std::collections::BTreeSet;
 
@@ -71,8 +74,7 @@ pub enum ArtifactKind {
     Other(String),
 }
 
-/// An artifact `aws:cloudformation:stack`. Its paths are canonical: they are relative to the root of the
-/// outermost assembly.
+/// An artifact `aws:cloudformation:stack`. Its paths are canonical.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackArtifact {
     /// The id of the artifact, which is unique within its manifest.
@@ -94,8 +96,9 @@ pub struct StackArtifact {
     /// The role that CloudFormation would use (`cloudFormationExecutionRoleArn`). It contains placeholders.
     pub execution_role: Option<String>,
     /// The address to which the CDK CLI would upload the template (`stackTemplateAssetObjectUrl`). It
-    /// contains placeholders.
+    /// contains placeholders. cdkd only copies it to the selected stack, and uploads nothing there.
     pub template_url: Option<String>,
+    /// The property `validateOnSynth`. cdkd parses it, but does not act on it.
     pub validate_on_synth: bool,
     pub metadata: Metadata,
     /// The path of a file with more metadata.
@@ -301,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn an_environment_has_an_account_and_a_region_or_neither() {
+    fn an_environment_may_leave_its_account_or_region_open() {
         let table = [
             ("aws://unknown-account/unknown-region", Some((None, None))),
             ("aws://123456789012/eu-west-1", Some((Some("123456789012"), Some("eu-west-1")))),

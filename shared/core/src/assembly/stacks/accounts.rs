@@ -63,7 +63,8 @@ pub struct AccountStack {
     pub id: String,
     /// Whether the request names the stack. If not, the stack is deployed because another stack needs it.
     pub is_named: bool,
-    /// The stage of the stack, if the request names no stack in that stage.
+    /// The stage of the stack, if the request names no stack in that stage. The plan points that out, because the CDK
+    /// CLI would not deploy such a stack.
     pub unnamed_stage: Option<String>,
     /// The name with which the input of the run selects only this stack.
     pub name_in_input: String,
@@ -130,7 +131,8 @@ impl Splitter<'_> {
 
         for pattern in &self.request.stacks {
             let matching_stacks = find_stacks(self.assembly, pattern);
-            if ["*", "**"].contains(&pattern.as_str()) {
+            let means_all_home_stacks = ["*", "**"].contains(&pattern.as_str());
+            if means_all_home_stacks {
                 named.indices.extend(home_stacks.clone());
             } else if matching_stacks.is_empty() {
                 return None;
@@ -161,7 +163,7 @@ impl Splitter<'_> {
     fn select_in_each_account(&self, read_document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
         let home = &self.request.account;
         let NamedStacks { indices: named, has_name_of_other_account } = self.named_stacks()?;
-        let mut are_required = has_name_of_other_account;
+        let mut requires_other_accounts = has_name_of_other_account;
 
         // `named` never changes. `wanted` grows: if a selected stack needs a producer in another account, that producer
         // is added.
@@ -178,12 +180,14 @@ impl Splitter<'_> {
                 self.request_for(account, &wanted),
                 read_document,
             );
+            // With `exclusively`, no producer is added. A failed selection is kept, and its error ends up in
+            // `Accounts::runs`.
             if !self.request.exclusively
                 && let Ok(selection) = &selection
             {
                 for producer in producers_in_other_accounts(selection) {
                     let home_needs_named_producer = account == home && named.contains(&producer);
-                    are_required |= home_needs_named_producer;
+                    requires_other_accounts |= home_needs_named_producer;
                     if let Some(producer_account) = self.account_by_stack.get(producer)
                         && wanted.insert(producer)
                     {
@@ -198,11 +202,7 @@ impl Splitter<'_> {
         if accounts.iter().all(|account| account == home) {
             return None;
         }
-        Some(Accounts {
-            accounts,
-            runs: self.runs(selections, &named, &wanted),
-            requires_other_accounts: are_required,
-        })
+        Some(Accounts { accounts, runs: self.runs(selections, &named, &wanted), requires_other_accounts })
     }
 
     /// Returns the runs for the selections, producers first. `wanted` has the `named` stacks, and the producers that

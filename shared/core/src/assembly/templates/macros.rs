@@ -114,7 +114,8 @@ impl SelectedStack {
         })
     }
 
-    /// Returns the names of the macros that the stack itself provides.
+    /// Returns the names of the macros that the stack itself provides. `read-assembly` warns if the run has used one of
+    /// them, because macros run before any stack is deployed, and thus in their previous version.
     pub fn provided_macros(&self) -> Vec<String> {
         let mut names = Vec::new();
         for (_, template) in self.templates() {
@@ -137,7 +138,7 @@ impl SelectedStack {
     /// manifest had it. Another run may record a different value before this run locks the stack. With the copy, the
     /// deploy still uses the value that the macros have seen.
     ///
-    /// Fails as [`macros::parameters`].
+    /// Fails as `macros::bind_parameters`.
     pub fn bind_for_macros(
         &mut self,
         sources: &ParameterSources,
@@ -209,6 +210,7 @@ impl SelectedStack {
             let bound = if path.is_root() {
                 known.parameters.clone()
             } else {
+                // A nested stack is skipped in this round if its parent is not complete, or cannot be evaluated.
                 let Some(parent) = complete_parents.get(&parent_path) else { continue };
                 // If the parameters cannot be bound, the nested stack goes on without values. That is no error yet,
                 // because a `Condition` may leave the nested stack out. Otherwise the check of the whole stack reports
@@ -239,8 +241,8 @@ impl SelectedStack {
         Ok(missing)
     }
 
-    /// Inserts the files that the template at `path` includes from S3. Adds to `missing` either the completed template, or the files that
-    /// have to be read first.
+    /// Inserts the files that the template at `path` includes from S3. Adds to `missing` either the template with the
+    /// files in it, or the files that have to be read first.
     fn include_files(
         &self,
         path: &StackPath,

@@ -1,8 +1,18 @@
 //! Writes the graph of the references between stacks as DOT for Graphviz, or as a Mermaid flowchart.
 //!
-//! Each node is a stack, and each arrow points to a stack that it reads from. The arrow of an `Fn::ImportValue` between
-//! stacks of cdkd is solid, and the others are dashed or dotted. A node is dashed if it has no state record (its
-//! `stack` is `None`), and red if a run has begun to remove some of its exports (`withdrawing`).
+//! Each node is a stack. It is dashed if it has no state record (its `stack` is `None`), and red if a run has begun to
+//! remove some of its exports (`withdrawing`).
+//!
+//! Each arrow points from a stack to one that it reads from. In DOT, it is solid for an `Fn::ImportValue` between
+//! stacks of cdkd, dashed for an `Fn::GetStackOutput`, and dotted for an import from CloudFormation. It is orange if
+//! its label names a problem. In Mermaid, the last two kinds look alike, and arrows have no color.
+//!
+//! Nodes are called by their indices. If node 7 imports `Net:VpcId` from node 5, the arrow is written as:
+//!
+//! ```text
+//! DOT:      n7 -> n5 [label="Net:VpcId", style=solid];
+//! Mermaid:  n7 -->|"Net:VpcId"| n5
+//! ```
 
 use std::fmt::Write as _;
 

@@ -1,9 +1,12 @@
 //! Keeps the deployed values of parameters that come from Parameter Store, such as the latest image.
 //!
-//! CloudFormation reads them again in each update, and would change or replace resources (AWS CloudFormation User Guide, "Specify
-//! existing resources at runtime with CloudFormation-supplied parameter types"). A *pin* is another parameter with the deployed value
-//! as its default, to which the template refers instead. For example, `{"Ref": "Image"}` becomes `{"Ref": "CdkdPinnedImage"}`. The
-//! parameter `Image` stays declared, so that the next `cdk deploy` finds it.
+//! An adoption updates a CloudFormation stack to set `DeletionPolicy: Retain`, and that update must change no resource.
+//! But CloudFormation reads such parameters again in each update, and would change or replace resources (AWS
+//! CloudFormation User Guide, "Specify existing resources at runtime with CloudFormation-supplied parameter types").
+//!
+//! A *pin* is another parameter with the deployed value as its default, to which the template refers instead. For
+//! example, `{"Ref": "Image"}` becomes `{"Ref": "CdkdPinnedImage"}`. The parameter `Image` stays declared, so that the
+//! next `cdk deploy` finds it.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +42,7 @@ pub fn pinned(template: &Value, values: &BTreeMap<String, String>) -> Value {
             continue;
         }
 
+        // A list has a type such as `AWS::SSM::Parameter::Value<List<String>>` or `…::Value<CommaDelimitedList>`.
         let is_list =
             template["Parameters"][name]["Type"].as_str().is_some_and(|type_name| type_name.contains("List"));
         let kind = if is_list { "CommaDelimitedList" } else { "String" };
@@ -49,7 +53,7 @@ pub fn pinned(template: &Value, values: &BTreeMap<String, String>) -> Value {
     pinned
 }
 
-/// Returns a template without its pins.
+/// Reverses `pinned`: the pins are removed, and the template refers to the original parameters again.
 pub fn unpinned(template: &Value) -> Value {
     let mut unpinned = template.clone();
     for pin in template["Parameters"].as_object().into_iter().flat_map(Map::keys) {
@@ -71,6 +75,7 @@ fn redirect(template: &mut Value, from: &str, to: &str) {
     }
 }
 
+/// Replaces `{"Ref": "from"}`, and `${from}` in the text of an `Fn::Sub`, at any depth of a value.
 fn rename_references(value: &mut Value, from: &str, to: &str) {
     if value["Ref"] == from {
         value["Ref"] = json!(to);
