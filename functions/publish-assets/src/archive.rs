@@ -33,10 +33,10 @@ pub(crate) struct ArchiveReader<'a> {
     window: Window,
 }
 
-/// The part of the file's content that was fetched or decompressed last.
+/// The part of the uncompressed tarball that was fetched or decompressed last.
 #[derive(Default)]
 struct Window {
-    /// The offset of the first byte in the content.
+    /// The offset of the first byte in the tarball.
     start: u64,
     bytes: Vec<u8>,
 }
@@ -161,6 +161,7 @@ impl Window {
 impl<'a> CompressedStream<'a> {
     /// The first `header_len` bytes of the file are the header of its zip entry, and are dropped.
     fn new(publishing: &'a Publishing<'a>, file: &'a SourceFile, header_len: u64) -> Self {
+        // Only the offset and the length of each read are used, so the index of the file does not matter.
         let fetches = split_into_reads(0, file).into_iter().map(move |piece| {
             publishing.assembly.fetch(publishing.invocation, file, piece.offset, piece.len)
         });
@@ -187,6 +188,7 @@ impl<'a> CompressedStream<'a> {
             let Some(next) = self.remaining_pieces.next().await else { return Ok(false) };
             self.current_piece = next?;
             self.decoded_len = 0;
+            // Decompressing never awaits, so other tasks get a turn before each piece.
             tokio::task::yield_now().await;
         }
 
@@ -217,6 +219,7 @@ impl Decoder {
             None => piece,
         };
 
+        // The inflater may have produced nothing yet, and the test for gzip below needs the first bytes.
         if archive_bytes.is_empty() {
             return Ok(());
         }

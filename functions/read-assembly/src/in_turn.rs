@@ -26,13 +26,12 @@ impl EarlierSelection {
         Ok(Self { run, document })
     }
 
-    /// Whether the run keeps its earlier selection. A run selects again only in two cases:
+    /// Whether the run keeps its earlier selection. A run that deploys a saved plan always does. Any other run selects
+    /// again only in two cases:
     ///
     /// - It is a rollback.
     /// - It deploys a zip that is still the one that it read before it queued. If a later upload has replaced the zip,
     ///   selecting again would deploy another app.
-    ///
-    /// A run that deploys a saved plan always keeps its selection.
     pub async fn must_be_kept(&self, invocation: &Invocation, input: &DeployInput) -> Result<bool> {
         if self.document.config.deploy()?.guards.approved.is_some() {
             return Ok(true);
@@ -56,6 +55,7 @@ impl EarlierSelection {
             Err(error) => return Err(error),
         };
 
+        // The version of a zip comes from its `ETag`, which covers the assets too.
         let no_asset_paths = BTreeSet::new();
         let (upload, _) = assembly.current_upload(&no_asset_paths).await?;
         Ok(upload.version != self.document.upload.version)

@@ -21,6 +21,7 @@ use crate::write::Writer;
 pub(crate) struct SurveyResponse {
     /// Whether all resources are read. Otherwise the function has to be invoked again.
     done: bool,
+    /// The run with the digest of the survey that this invocation has written.
     run: Run,
 }
 
@@ -58,6 +59,7 @@ pub(crate) async fn survey(
     // Nothing is locked yet, so the records are read as in a dry run. An error of the plan becomes another obstacle.
     let as_dry_run = Run { dry_run: true, ..run.clone() };
     let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
+    // The first obstacles are those that `read-assembly` has collected.
     let mut obstacles = config.deploy()?.refusals_as_errors();
     let plan = match Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, stacks)).await {
         Ok(plan) => Some(plan),

@@ -6,7 +6,7 @@
 //! A result is only valid if the macros copy the placeholders and compute nothing from them. For example, a macro may
 //! copy a parameter into a bucket name, but must not convert it to lower case. `read-assembly` calls `expand`, which
 //! tests that with a second set of placeholders. `provision` calls `confirm`, which tests it again when the real values
-//! are known.
+//! are known. The scheduled sweep of `save-state` calls `sweep`, which deletes the empty stacks that runs have left.
 //!
 //! Source: AWS CloudFormation API Reference, `CreateChangeSet` and `GetTemplate`.
 
@@ -132,6 +132,7 @@ impl MacroRunner<'_> {
             Form::Deployable => "expanded.json",
             Form::Processed => "processed.json",
         };
+        // The folder is named by the digest, and not by a run, so that other runs can find the result.
         let cache_key =
             format!("runs/~{}/{}/{}/{file}", expansion.digest(cache_label), self.key.stack, self.key.region);
         let expand_anew = Box::pin(self.expand_in_empty_stack(expansion, &cache_key));
@@ -151,6 +152,7 @@ impl MacroRunner<'_> {
         };
         let template_key = run.stack_document_key(key, &format!("templates/{}.json", stack.name));
 
+        // The marker is written before the stack exists, so that `sweep` finds the stack if this invocation dies.
         invocation.runs.write_text(&stack.marker_key(), run.execution.clone()).await?;
         let processed = stack.process_template(expansion, &template_key, margin).await;
 
@@ -186,6 +188,7 @@ pub async fn sweep(invocation: &Invocation) -> Result<()> {
     for marker in invocation.aws.store.list(runs_bucket, MARKERS_FOLDER).await? {
         let Some(region_and_name) = marker.key.strip_prefix(MARKERS_FOLDER) else { continue };
         let Some((region, name)) = region_and_name.split_once('/') else { continue };
+        // A run may have deleted its stack and the marker since the listing.
         let Some(object) = invocation.aws.store.get(runs_bucket, &marker.key).await? else {
             continue;
         };

@@ -39,6 +39,11 @@ pub fn request(type_name: &str, identifier: &str) -> Option<ServiceRequest> {
 pub struct Database<'d>(&'d Value);
 
 impl<'d> Database<'d> {
+    /// Finds the database in the response to `request`. The response was XML, so a number or a boolean is a string:
+    ///
+    /// ```text
+    /// { "DBInstances": { "DBInstance": { "MultiAZ": "false", "PendingModifiedValues": { "MultiAZ": "true" } } } }
+    /// ```
     pub fn in_response(response: &'d Value) -> Self {
         Self(response.pointer("/DBInstances/DBInstance").unwrap_or(&response["DBClusters"]["DBCluster"]))
     }
@@ -65,6 +70,7 @@ impl<'d> Database<'d> {
                 name => name,
             };
             let pending = &self.0["PendingModifiedValues"][field];
+            // The field is absent if the property has no pending change.
             let Some(pending_text) = pending.as_str() else { continue };
 
             let wanted = &desired[name];

@@ -69,18 +69,19 @@ pub trait Host {
     /// Waits until the rate limit allows another call to a provider for a type (requirement P7).
     fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a ResourceType) -> Pending<'a, ()>;
 
-    /// Reads the secrets that a call sends, and returns their versions.
+    /// Reads the secrets of a call before it is sent, and fails if one that it sends cannot be read. Returns the id of
+    /// each version by the name of its secret. The intent stores these versions for `recall_secrets`.
     fn read_secrets<'a>(&'a self, request: &'a Request) -> Pending<'a, Result<BTreeMap<String, String>>>;
 
-    /// Reads the secrets of a call that an earlier invocation has made. A plaintext lives only in the memory of one
-    /// invocation, so this one does not have them yet.
+    /// Reads the secrets of a call that an earlier invocation has made, in the versions that it has sent, so that they
+    /// are masked when AWS repeats them. A plaintext lives only in the memory of one invocation.
     fn recall_secrets<'a>(&'a self, intent: &'a Intent) -> Pending<'a, Result<()>>;
 
     /// Reads the secrets of a resource state as far as possible, so that they are masked when AWS repeats them.
     fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()>;
 
     /// Finds out whether masked values in the record equal the `desired` ones. It compares their plaintexts, and what
-    /// AWS has at `address`.
+    /// AWS has at `address`. Without an address, the resource is not read.
     fn compare_live_forms<'a>(
         &'a self,
         address: Option<Address<'a>>,
@@ -96,7 +97,8 @@ pub trait Host {
         attributes: &'a Node,
     ) -> Pending<'a, Result<Option<Map<String, Value>>>>;
 
-    /// Reads the attributes that an adoption has asked CloudFormation for, and returns them as the record stores them.
+    /// Reads the *probes* of a resource, the attributes that an adoption has asked CloudFormation for, from the
+    /// temporary secret that has their values. Returns them as the record stores them.
     fn read_probes<'a>(
         &'a self,
         address: &'a ResourceAddress,
@@ -110,7 +112,8 @@ pub trait Host {
     /// precaution](crate::secrets::attribute_store::is_kept_on_suspicion).
     fn reveal<'a>(&'a self, text: &'a Text) -> Pending<'a, Result<String>>;
 
-    /// Returns the properties whose secrets can still be read.
+    /// Leaves out the properties that have a secret which can no longer be read. The handler of a custom resource gets
+    /// the rest as the recorded properties in an update or a delete.
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>>;
 
     /// Resolves the dynamic references that an evaluation has asked for. Returns whether there were any.
@@ -125,8 +128,9 @@ pub trait Host {
     /// Passes output values to the later stacks of the run, so that they can [start early](crate::run::early).
     fn offer(&self, values: Published) -> Pending<'_, Result<()>>;
 
-    /// Reserves a physical resource for this stack. Returns `false` if another stack was first. `overwrites`
-    /// says whether its create succeeds although the resource exists.
+    /// Reserves a physical resource for this stack, so that two stacks do not both create it. Returns `false` if
+    /// another stack was first. `overwrites` says whether its create succeeds although the resource exists. If not, a
+    /// run of a single stack needs no reservation, because AWS refuses the second create.
     fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>>;
 
     /// Calls `visit` with the record of each other stack within `reach`.

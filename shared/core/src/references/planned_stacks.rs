@@ -5,8 +5,9 @@
 //! known only after `Data` is deployed (requirement E37). So the lookup of an import asks [`PlannedStacks`] first, and
 //! the records second.
 //!
-//! To plan a run, `add` each stack, and then call `set_planned` or `set_failed` as each one is planned. `add_staged` and `add_pending` are for later
-//! in the run, when a stack is deployed before its producer has published its outputs. `export` and `output` answer the lookups.
+//! To plan a run, `add` each stack, and then call `set_planned` or `set_failed` as each one is planned. `add_staged` and
+//! `add_pending` are for later in the run, when a stack is deployed before its producer has published its outputs.
+//! `export` and `output` answer the lookups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -133,7 +134,7 @@ impl PlannedStacks {
         }
     }
 
-    /// Returns the exports that stacks of the run take away.
+    /// Returns the exports that stacks of the run give up. Another stack of the run may take their names.
     pub fn dropped(&self) -> DroppedExports {
         let mut dropped = DroppedExports::new();
         for stack in &self.stacks {
@@ -169,7 +170,8 @@ impl PlannedStacks {
         }
 
         owners.retain(|_, stacks| stacks.len() > 1);
-        let Some(((region, _), stacks)) = owners.first_key_value() else { return Ok(()) };
+        // The details `owner` and `region` of the error describe only the first duplicate.
+        let Some(((region, _), first_owners)) = owners.first_key_value() else { return Ok(()) };
         let duplicates: Vec<String> = owners
             .iter()
             .map(|((_, name), stacks)| {
@@ -177,7 +179,7 @@ impl PlannedStacks {
                 format!("`{name}` by {}", stacks.join(" and "))
             })
             .collect();
-        let owner = stacks.first().map(|key| key.stack.as_str()).unwrap_or_default();
+        let owner = first_owners.first().map(|key| key.stack.as_str()).unwrap_or_default();
         Err(Error::new(
             Code::ExportNameTakenError,
             format!("several stacks of the deploy export the same name: {}", abridged(&duplicates, 20, "; ")),
@@ -235,9 +237,11 @@ impl PlannedStacks {
         if source == reader {
             return Ok(None);
         }
+        // A source outside of the run has no prediction.
         let Some(stack) = self.stacks.iter().find(|stack| stack.key == *source) else {
             return Ok(None);
         };
+        // Only a planned or a staged stack lists all of its outputs, so only there can an output be missing.
         let (prediction, available_outputs): (_, Vec<&String>) = match &stack.progress {
             Progress::NotYet => return Ok(None),
             Progress::Failed => return Ok(Some(PredictedValue::After(stack.key.clone()))),

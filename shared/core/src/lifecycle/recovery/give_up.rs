@@ -29,9 +29,11 @@ const HANDLER_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Which calls an invocation gives up.
 #[derive(Default)]
 pub(crate) struct GivingUp {
-    /// Whether a plan is being applied, so that a cancellation interrupts it.
+    /// Whether a plan is being applied, so that a cancellation interrupts it. `phases` sets it only during the apply,
+    /// so a rollback is never interrupted.
     pub is_applying: Cell<bool>,
-    /// When a cancellation has interrupted the apply.
+    /// When a cancellation has interrupted the apply. If it is set, `phases` fails the apply, whatever its steps have
+    /// returned.
     pub interrupted_at: Cell<Option<Timestamp>>,
     /// Whether `Engine::recover` is running, so the open calls are those of an earlier run. This run is not planned
     /// until they have outcomes.
@@ -43,7 +45,9 @@ pub(crate) struct GivingUp {
 }
 
 impl GivingUp {
-    /// Whether `Engine::give_up_calls_made_until` has run in this invocation. It does not count if only handlers are given up.
+    /// Whether `Engine::give_up_calls_made_until` has run in this invocation. It does not count if only handlers are
+    /// given up. The rollback then restores other resources while it waits, and the recovery postpones the delete of
+    /// what a create has left.
     pub fn is_giving_up_calls(&self) -> bool {
         self.calls_until.get().is_some()
     }
@@ -75,10 +79,11 @@ impl GivingUp {
     fn treatment(&self, intent: &Intent, provider: ProviderKind, progress: &Progress) -> Treatment {
         // A create is awaited until AWS has named its resource. Otherwise cdkd could not find the resource later to
         // delete it.
-        let can_be_found = intent.operation == Operation::Create && progress.identifier.is_some();
+        let can_be_found = progress.identifier.is_some();
 
         match intent.operation {
-            // Only the polls keep a direct create going, so there is nothing to cancel.
+            // A *direct* create uses the service's own API. Only the polls keep it going, so there is nothing to
+            // cancel.
             Operation::Create if can_be_found && provider == ProviderKind::Service => Treatment::Abandon,
             // Only Cloud Control finishes a call by itself and tells a later run the outcome (`works_unattended`). So
             // any other call of another provider is awaited, and the arms below are all for Cloud Control.

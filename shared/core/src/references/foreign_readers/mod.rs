@@ -28,6 +28,7 @@ const MAX_LISTED: usize = 5;
 /// The result of a search through the templates of CloudFormation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReaderSearch {
+    /// The `Fn::GetStackOutput` calls that were found. A call is *certain* if its stack, region and output are known.
     pub reads: Vec<ForeignRead>,
     /// One sentence for each region or template that was not searched. If there is any, every output counts as possibly
     /// read.
@@ -157,7 +158,8 @@ impl ReaderSearch {
         )))
     }
 
-    /// Fails if a CloudFormation stack reads an output of one of the nested stacks.
+    /// Fails if a CloudFormation stack reads an output of one of the nested stacks. Only a call whose stack and region
+    /// are known counts. Unlike for the root stack, a possible reader or a gap in the search has no effect.
     fn check_nested(&self, key: &RecordKey, stack: &StackDescription) -> Result<()> {
         // The first id is that of the root stack.
         let ids = stack.stack_arns();

@@ -23,6 +23,7 @@ use crate::state::tree::extract;
 pub struct FoundStack {
     pub key: RecordKey,
     pub records: FoundRecords,
+    /// The construct paths of the resources.
     pub paths: Paths,
     /// The resources for which another run has sent an AWS call whose outcome is not recorded.
     pub open_calls: Vec<ResourceAddress>,
@@ -43,6 +44,8 @@ impl<'c> RunPlan<'c> {
         let retained = task.retained();
         let stacks = found.into_iter().map(|stack| stack.plan(account, &retained));
         let stacks = stacks.collect::<Result<Vec<StackPlan>>>()?;
+        // A resource whose move between two of these stacks is unfinished moves back, because only the record of its
+        // old stack knows the order of the deletes.
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
         let moves = Moves { decided: moves_back_before_destroy(&records, &retained), ..Moves::default() };
         // If the rules of the installation do not apply to these stacks, an empty set of rules takes their place.
@@ -76,6 +79,7 @@ impl FoundStack {
 
 /// Returns an error if the stack may not be destroyed, because it has termination protection (requirement P13).
 pub fn termination_protection_error(key: &RecordKey, record: &Record) -> Option<Error> {
+    // `deploy` is what the record says about the last deploy. A record without it has no protection.
     if !record.deploy()?.termination_protection {
         return None;
     }

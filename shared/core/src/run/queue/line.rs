@@ -42,12 +42,13 @@ pub struct Position {
 }
 
 impl Position {
-    /// Returns the folder of the documents of all waiting runs.
+    /// Returns the folder of the documents of all waiting runs. `prefix` is the state prefix, and may contain slashes.
     pub fn folder(prefix: &str) -> String {
         format!("cdkd-line/{prefix}/")
     }
 
-    /// Returns the key of the run's document. Keys sort like positions.
+    /// Returns the key of the run's document, such as `cdkd-line/team/a/001796070352000/<execution ARN>.json`. The
+    /// start time is padded with zeros, so that keys sort like positions.
     pub fn key(&self, prefix: &str) -> String {
         format!("{}{:015}/{}.json", Self::folder(prefix), self.started.as_millis(), self.execution)
     }
@@ -191,7 +192,8 @@ impl WaitingRun {
         other.stacks.iter().all(|stack| self.stacks.contains(stack))
     }
 
-    /// Whether this run has to wait for another one, if that one still runs.
+    /// Whether this run has to wait for another one, if that one still runs. This is more than the reverse of
+    /// `is_ahead_of`: the runs must also compete for a stack, and the time of `other` must not be over.
     pub fn is_behind(&self, other: &Self, now: Timestamp) -> bool {
         if !other.is_ahead_of(self) || self.supersedes(other) {
             return false;
@@ -221,6 +223,7 @@ impl WaitingRun {
     /// Creates the error for a run whose deadline has passed. `reason` says who has its stacks, or is ahead in the
     /// queue.
     fn deadline_error(&self, reason: &Error) -> Error {
+        // This is the whole timeout, which is zero for a run that was not allowed to wait.
         let waited = self.until.since(self.since).as_secs();
         let (message, hint_about_waiting) = match waited {
             0 => (reason.message().to_owned(), "to wait in line, add `--wait-in-line SECONDS`"),

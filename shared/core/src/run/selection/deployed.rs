@@ -36,6 +36,7 @@ pub struct DeployedStacks<'d> {
 #[derive(Clone)]
 pub struct DeployedRevision {
     pub stack: StackDescription,
+    /// How the stack takes part in the run if it is redeployed from this revision.
     pub member: Member,
     /// The names of the resources that cdkd stops managing: those removed from the templates, and the abandoned
     /// leftovers.
@@ -43,7 +44,8 @@ pub struct DeployedRevision {
     /// A resource of the revision that a failed run has deleted. A redeploy would create it again, so the stack cannot
     /// follow.
     pub(super) deleted_by_failed_run: Option<ResourceAddress>,
-    /// The destinations of the unfinished moves out of the stack.
+    /// The destinations of the unfinished moves out of the stack. The stack cannot follow if a selected stack has a
+    /// resource at one of them, because the revision would claim that resource again (`obstacle_to_following`).
     pub(super) move_destinations: Vec<ResourceLocation>,
 }
 
@@ -55,6 +57,7 @@ impl DeployedRevision {
         member.given_up =
             forget.iter().filter(|name| is_leftover(name, record, &revision)).cloned().collect();
 
+        // A name may also be a physical id. One that is not a valid logical id cannot be in a template.
         let ids: Vec<LogicalId> = forget.iter().filter_map(|name| name.parse().ok()).collect();
         let mut forgotten = member.given_up.clone();
 
@@ -81,16 +84,18 @@ fn is_leftover(name: &str, record: &Record, revision: &Revision) -> bool {
         return false;
     }
 
+    // A leftover may still have its address in the record: the revision lacks it, or its delete has failed.
     for (address, state) in record.resource_states() {
         let (path, logical_id) = address.parts();
-        let is_wanted =
+        let is_in_revision =
             revision.templates.get(&path).is_some_and(|template| has_resource(template, &logical_id));
-        let awaits_delete = !is_wanted || state.failed_delete().is_some();
+        let awaits_delete = !is_in_revision || state.failed_delete().is_some();
         if awaits_delete && has_logical_or_physical_id(address, state, name) {
             return true;
         }
     }
 
+    // Otherwise it is a pending delete, such as the old resource of a replacement.
     record.pending_resources().any(|(address, state)| has_logical_or_physical_id(address, state, name))
 }
 

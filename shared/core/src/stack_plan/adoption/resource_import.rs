@@ -53,6 +53,7 @@ impl FixedName<'_> {
         let type_name = &self.step.type_name;
         let physical_id = PhysicalId::from(schema::reference(type_name, &self.identifier, model));
 
+        // `physical_id` is what `Ref` returns, which may differ from the identifier. A match with either one counts.
         for (_, state) in record.resource_states().chain(record.pending_resources()) {
             if state.type_name() == type_name && [&physical_id, &self.identifier].contains(&state.id()) {
                 return None;
@@ -164,8 +165,8 @@ fn check_importable(step: &Step, account: &Account, region: &Region, physical_id
         return Err(Error::new(Code::CannotAdopt, message).hint(hint));
     }
 
-    // cdkd manages some types through a CloudFormation stack of their own, which an imported resource does not have. That does
-    // no harm if the resource is only a note, which means that nothing exists for it in AWS, as for a wait condition handle.
+    // cdkd manages some types through a CloudFormation stack of their own, which an imported resource does not have.
+    // That does no harm if nothing exists for the resource in AWS, as for a wait condition handle.
     let needs_own_stack = step.provisioner.has_own_stack()
         && !leaves_nothing_to_delete(&step.type_name, physical_id, &step.desired);
     if needs_own_stack || lacks_identifier(step, account, region, physical_id) {
@@ -177,8 +178,8 @@ fn check_importable(step: &Step, account: &Account, region: &Region, physical_id
 /// Whether Cloud Control needs an identifier that the physical id and the properties do not give. A value that is known only
 /// during the deploy counts as given.
 fn lacks_identifier(step: &Step, account: &Account, region: &Region, physical_id: &PhysicalId) -> bool {
-    // `can_import` says that the provider addresses a resource by its identifier. The other providers need none here.
-    if !step.provisioner.can_import() {
+    let is_addressed_by_identifier = step.provisioner.can_import();
+    if !is_addressed_by_identifier {
         return false;
     }
 

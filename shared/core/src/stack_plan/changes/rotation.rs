@@ -64,8 +64,7 @@ pub(crate) fn changed_generator(
 }
 
 /// If a step overwrites the whole value of a secret, including fields that people have filled in, returns the property
-/// that causes it. That is a changed `SecretString`, or a changed generator. The result counts as a loss of data,
-/// whereas `warning_about_new_value` covers only the generator.
+/// that causes it. That is a changed `SecretString`, or a changed generator. Such a step counts as a loss of data.
 pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
     const SECRET_STRING: &str = "SecretString";
 
@@ -89,7 +88,8 @@ pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
     cause_of_generated_value(step)
 }
 
-/// If a step makes AWS generate a new value for a secret, returns the property that causes it.
+/// If a step makes AWS generate a new value for a secret, returns the property that causes it. This is
+/// `changed_generator` for an update, without the differences that come only from masked values.
 fn cause_of_generated_value(step: &Step) -> Option<&'static str> {
     if step.operation != Operation::Update {
         return None;
@@ -109,6 +109,8 @@ fn without_masked_differences(before: &Value, desired: &Value) -> Value {
     assume_same(before, desired, &undecided_pointers(before, desired))
 }
 
+/// Returns the plan's warning for a step that makes AWS generate a new value for a secret. Unlike `overwrites_secret`,
+/// it ignores a changed `SecretString`.
 pub(crate) fn warning_about_new_value(step: &Step) -> Option<String> {
     let name = cause_of_generated_value(step)?;
     Some(format!(

@@ -8,6 +8,9 @@
 //! Start with `affected_readers`, which the plan and the warnings show. A reader is either *outdated* (it keeps an old
 //! value that still works) or *loses* the resource behind its value.
 //!
+//! There are three other entry points. `awaits_dependents` decides whether the deletes of a stack wait for other stacks
+//! of the run. `check_unused` refuses an expiry. `bases` adds the losing readers to what a saved plan is compared by.
+//!
 //! Only an unbroken chain of imports keeps a resource from being deleted. Suppose that `Api` reads an output of `Data`
 //! and exports the value, and that `Web` imports it. Neither reference protects the resource in `Data`, so both are
 //! *unprotected* edges of `Data`.
@@ -104,10 +107,11 @@ impl StackPlan {
 
     /// Whether the plan may delete a resource that has moved here, and that was in an output of its former stack.
     fn deletes_moved_resource(&self) -> bool {
-        self.deleted_states().any(|state| !state.former_outputs().is_empty())
+        self.possibly_deleted_states().any(|state| !state.former_outputs().is_empty())
     }
 
-    fn deleted_states(&self) -> impl Iterator<Item = &ResourceState> {
+    /// Returns the recorded states of the resources that the plan deletes, or may delete.
+    fn possibly_deleted_states(&self) -> impl Iterator<Item = &ResourceState> {
         self.plan().steps().filter(|step| may_delete_resource(step)).filter_map(|step| step.before.as_ref())
     }
 
@@ -132,6 +136,7 @@ impl StackPlan {
         if outputs.is_empty() {
             return false;
         }
+        // A reader may have an earlier value of any output, which names the leftover.
         if self.deletes_leftovers() {
             return true;
         }
@@ -161,7 +166,8 @@ impl StackPlan {
         // its `new_owner`. The table's `former_outputs` say in which outputs of `Api` it was. Only a delete of the
         // table affects the reader.
         if reader.new_owner.is_some() {
-            let is_deleted = self.deleted_states().any(|state| reader.may_have(&state.former_outputs()));
+            let is_deleted =
+                self.possibly_deleted_states().any(|state| reader.may_have(&state.former_outputs()));
             return is_deleted.then_some(ReaderEffect::Loses);
         }
 
@@ -213,7 +219,8 @@ fn replaces_for_certain(step: &Step) -> bool {
 }
 
 impl Deployment {
-    /// Whether the deploy may make this stack stop using a value of another stack.
+    /// Whether the deploy may make this stack stop using a value of another stack. Until that deploy, the stack still
+    /// needs the resource behind the old value, so the deletes of the other stack wait.
     fn may_stop_using_values(&self) -> bool {
         if !self.planned.plan.has_steps() {
             return false;
@@ -224,6 +231,7 @@ impl Deployment {
         let mut reads = imports.outputs.keys();
         let reads_changing_output =
             reads.any(|read| imports.may_change.contains_key(&(read.source.clone(), read.output.clone())));
+        // The record has another value than the plan, or a reference that the templates no longer have.
         let uses_old_values =
             !self.stack.holds_current_values(&self.planned) || self.stack.has_left_over_reads();
         has_unknown_values || reads_changing_output || uses_old_values
@@ -250,6 +258,7 @@ impl RunPlan<'_> {
     /// its exports.
     pub(crate) fn awaits_dependents(&self, stack: &StackPlan) -> bool {
         let has_other_stacks = self.stacks.len() > 1;
+        // A stack that is gone after the run, such as a pruned one, always waits for the others.
         if stack.reason().leaves() && has_other_stacks {
             return true;
         }
@@ -266,7 +275,7 @@ impl RunPlan<'_> {
 
         // The handler of a custom resource may delete another resource, its target. If a stack of the run is about to
         // import that target, the deletes wait for the import.
-        let mut deleted_targets = stack.deleted_states().filter_map(deleted_target);
+        let mut deleted_targets = stack.possibly_deleted_states().filter_map(deleted_target);
         if deleted_targets.any(|target| self.is_about_to_import(&target)) {
             return true;
         }
@@ -285,7 +294,7 @@ impl RunPlan<'_> {
         self.has_unprotected_user(stack)
     }
 
-    /// Whether a stack of the run imports this existing resource.
+    /// Whether a stack of the run imports this existing resource, as `cdk import` does.
     fn is_about_to_import(&self, resource: &ResourceState) -> bool {
         let mut steps = self.stacks.iter().flat_map(|stack| &stack.plan().applies);
         steps
@@ -378,10 +387,14 @@ impl RunPlan<'_> {
     /// `stack` reads the name of a table of `Data` with `Fn::GetStackOutput`, and exports the name. `Web` imports the
     /// name, but that does not keep `Data` from deleting the table.
     fn importers_behind_read(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
-        if stack.deployment().is_none_or(|deployment| deployment.shown_exports().is_empty()) {
+        // `shown_exports` are the exports that change or are removed.
+        let changes_exports =
+            stack.deployment().is_some_and(|deployment| !deployment.shown_exports().is_empty());
+        if !changes_exports {
             return Vec::new();
         }
 
+        // These are the deletes of the stacks whose values reach `stack` without the protection of an import.
         let deletes = self.planned_deletes(|other| {
             self.edges.unprotected(other.key()).iter().any(|edge| edge.consumer == *stack.key())
         });
@@ -393,6 +406,7 @@ impl RunPlan<'_> {
             return Vec::new();
         }
 
+        // The scan fails if any record cannot be read. No importer is listed then.
         let importers = scan::consumers(stack.key(), Some(&lost_exports), external.records.iter().copied())
             .unwrap_or_default();
         let outside = importers.consumers.iter().filter(|importer| !self.has_stack(&importer.key));
@@ -456,6 +470,7 @@ impl RunPlan<'_> {
 
         let mut by_stack = Vec::new();
         for stack in &self.stacks {
+            // The plan of a destroy, for example, has no basis.
             let Some(mut basis) = stack.basis.clone() else { continue };
             basis.losing_readers = Some(self.readers_losing_resources(stack, external));
             if needs_outlines {
@@ -499,6 +514,7 @@ impl RunPlan<'_> {
         edges: &Edges,
         external: &ExternalState<'_>,
     ) -> Result<()> {
+        // A record that cannot be read may be that of a reader, and so refuses the expiry too.
         readers::check_complete(key, &external.records)?;
         let dependents = self.outside_dependents(key, edges, &[EdgeKind::Read, EdgeKind::Order]);
         if dependents.is_empty() {
