@@ -44,7 +44,8 @@ pub(crate) async fn write(
     let allowed_roles = &invocation.settings.stack_roles;
     let rules = &invocation.settings.rules;
 
-    // A stack may have a warning about its role, which depends on the roles that the installation allows.
+    // A stack may have a warning about its role, which depends on the roles that the installation allows. A run that
+    // only publishes assets deploys no stack, and gets no such warning.
     if !input.options.publish_only {
         for stack in &stacks.selection.stacks {
             stacks.selection.warnings.extend(stack.role_warning(allowed_roles));
@@ -105,17 +106,19 @@ pub(crate) async fn write(
         assets: selection.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.into())).collect(),
         config,
     };
-    let run = Box::pin(store_documents(invocation, run, &assembly_document, &constructs, templates_to_write))
-        .await?;
+    let run_with_digests =
+        Box::pin(store_documents(invocation, run, &assembly_document, &constructs, templates_to_write))
+            .await?;
 
     Ok(Response {
-        run,
+        run: run_with_digests,
         publish_only: assembly_document.publish_only,
         cloudformation_stacks: adoption.cloudformation_stacks,
         // The response has room only for the first notices and warnings. `assembly.json` has all of them.
         notices: first_items(&assembly_document.config.notices),
         warnings: first_items(&assembly_document.config.warnings),
         levels: assembly_document.config.levels,
+        // A run that converts stacks of the npm tool `cdkd` gets its response from `origin.rs` instead.
         tool_stacks: Vec::new(),
     })
 }

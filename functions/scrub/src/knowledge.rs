@@ -45,7 +45,7 @@ impl Knowledge {
         bodies: &[Body],
         mentions: &Mentions,
         region: &Region,
-        values: &SecretValues,
+        secret_values: &SecretValues,
         settings: &Settings,
     ) -> Result<Self> {
         let account = &settings.account;
@@ -66,7 +66,8 @@ impl Knowledge {
                 secrets.extend(evaluated.secrets());
                 template_values.insert(key.clone(), evaluated);
 
-                // A deploy that failed may have sent secrets that the deployed template does not have.
+                // A deploy that failed may have sent secrets that the deployed template does not have. Its template
+                // only adds secrets to search for, and is passed over if it cannot be evaluated.
                 let attempted_key = key.attempted_template(&settings.prefix);
                 let attempted =
                     bodies.iter().find(|(object, _)| object.current && object.key == attempted_key);
@@ -78,7 +79,8 @@ impl Knowledge {
             }
 
             // `template::template_values` cannot call AWS, so it has noted in `lookups` what it could not answer. A
-            // `Token` among these is a dynamic reference to `ssm`, which is read like a secret.
+            // `Token` among these is a dynamic reference to `ssm`, which is read like a secret in the stack's `own`
+            // account and region.
             let unanswered_lookups = lookups.take_unanswered();
             for lookup in &unanswered_lookups {
                 if let Lookup::Token(token) = lookup {
@@ -88,16 +90,16 @@ impl Knowledge {
 
             // This read only fills the cache from which `answer_ssm_lookups` answers.
             let no_generated_secrets = &[];
-            values.read_all(&secrets, region, no_generated_secrets).await?;
+            secret_values.read_all(&secrets, region, no_generated_secrets).await?;
 
-            let answers = values.answer_ssm_lookups(&unanswered_lookups, region);
+            let answers = secret_values.answer_ssm_lookups(&unanswered_lookups, region);
             if answers.is_empty() {
                 break;
             }
             lookups.extend(answers);
         }
 
-        let secrets = values.read_all(&secrets, region, &mentions.generated).await?;
+        let secrets = secret_values.read_all(&secrets, region, &mentions.generated).await?;
         Ok(Self { secrets, evidence: Evidence::new(account, region), template_values })
     }
 
@@ -158,7 +160,8 @@ struct CurrentObject<'b> {
 }
 
 /// Returns the current records that may refer to secrets, themselves or in their templates. A record is left out if it
-/// cannot be parsed, or if its deployed template is not among `bodies`.
+/// cannot be parsed, or if its deployed template is not among `bodies`. `Knowledge::clean` then has no template values
+/// for it.
 fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, RecordWithTemplate> {
     let objects = current_objects(bodies, prefix);
     if !objects.iter().any(|object| template::may_have_secrets(object.body)) {

@@ -43,11 +43,11 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
     }
 }
 
-/// Checks that no stack holds a deleted resource through an import.
+/// Checks that no stack holds a deleted resource through an import (`check_imports`).
 ///
-/// A stack of the run may also use the resource without an import, for example through `Fn::GetStackOutput`. If the
-/// plan makes its deletes wait for such stacks (`awaits_dependents`), this also checks that they have stopped using the
-/// resource.
+/// A stack of the run may also use the resource without an import: it may have read an output with
+/// `Fn::GetStackOutput` (`check_output_readers`), or depend on this stack and refer to the resource
+/// (`check_dependent_stacks`). These two checks run only if the plan makes its deletes wait for such stacks.
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
@@ -101,6 +101,7 @@ async fn check_dependent_stacks(invocation: &Invocation, run: &Run, plan: &Plan)
     }
 
     let records = invocation.state.records();
+    // A stack without a record has no resources, so it neither deletes nor uses any.
     let Some(producer_record) = records.tree(&plan.key, &[]).await?.merged() else { return Ok(()) };
     let deleted = all_deletes(plan, &producer_record);
     for users in users_per_stack {
@@ -121,6 +122,7 @@ async fn check_imports(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         return Ok(());
     }
 
+    // A stack without a record has nothing to delete.
     let Some(record) = invocation.state.records().tree(key, &[]).await?.merged() else { return Ok(()) };
     let deleted = exposed_deletes(plan, &record);
     if deleted.is_empty() {
@@ -139,7 +141,10 @@ async fn check_imports(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         holders.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
     }
 
-    let Err(error) = holders.refuse(key) else { return Ok(()) };
+    let Err(error) = holders.refuse(key) else {
+        // No stack holds a deleted resource.
+        return Ok(());
+    };
     if run.operation == RunOperation::Deploy {
         return Err(with_hint_of_leftovers(invocation, error, &holders).await);
     }

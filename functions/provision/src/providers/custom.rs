@@ -37,7 +37,7 @@ impl<'s> CustomProvider<'s> {
     }
 
     /// Masks the secrets in a handler's response. Also remembers the S3 key of a final response, so that `forget` can
-    /// delete it.
+    /// delete it. `call` is `None` for a `poll`, which has only the request token.
     async fn mask_handler_response(
         &self,
         call: Option<Sent<'_>>,
@@ -62,7 +62,8 @@ impl<'s> CustomProvider<'s> {
         }
 
         // The model is the `Data` of the response. Its secrets move to the resource's *attribute store*, a secret
-        // in which cdkd keeps sensitive attributes.
+        // in which cdkd keeps sensitive attributes. If there is no create or update whose resource could get these
+        // attributes, `take` drops the data, so that it is never passed on unmasked.
         if let Some(data) = progress.model.take()
             && let Some(call) = call
             && call.intent.operation != Operation::Delete
@@ -112,7 +113,9 @@ impl<'s> CustomProvider<'s> {
         let new_state = call.and_then(|call| call.intent.new_state());
         let handler_arn = new_state.and_then(|state| state.properties()["ServiceToken"].as_str());
         let record = self.context.record.borrow();
-        if handler_arn.is_none() || record.resource_states().any(|(_, state)| state.arn() == handler_arn) {
+        let is_handler_in_this_stack =
+            || record.resource_states().any(|(_, state)| state.arn() == handler_arn);
+        if handler_arn.is_none() || is_handler_in_this_stack() {
             return BTreeSet::new();
         }
 
@@ -136,6 +139,7 @@ impl<'s> CustomProvider<'s> {
     /// Returns the `AWS::StackId` of the stack that contains a resource.
     fn stack_id(&self, address: &ResourceAddress) -> String {
         let record = self.context.record.borrow();
+        // A nested stack is a resource of its parent, and its physical id is its stack id.
         if let Some(nested_stack) = record.resource(&address.stack()) {
             return nested_stack.id().to_string();
         }
@@ -183,6 +187,7 @@ impl Provider for CustomProvider<'_> {
     fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(async move {
             let Some(key) = self.final_response_keys.borrow_mut().remove(&intent.client_token) else {
+                // This invocation has seen no final response for the call.
                 return;
             };
             if let Err(error) = self.handlers.delete_response(&key).await {

@@ -93,7 +93,7 @@ impl Reader {
         let documents = self.documents(run);
         let (config, prepared) =
             futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
-        // In a large run, this loads the `known_locks` of the step `prepare`.
+        // This loads the `known_locks` of the step `prepare`. A turn seldom scans, so only a large run does so.
         documents.recall_locks_of_large_run().await;
 
         let watches_alarms = prepared.as_ref().is_some_and(|prepared| prepared.watched_since.is_some());
@@ -113,6 +113,7 @@ impl Reader {
             Error::collect(each(&earlier_stacks, |key| documents.read_own_for_stack::<Staged>(key)).await)?;
 
         let mut outputs_by_stack = PlannedStacks::default();
+        // A stack for which this run has written no `staged.json` adds nothing.
         for document in staged_documents.into_iter().flatten() {
             for (key, outputs) in document.stacks {
                 outputs_by_stack.add_staged(key, outputs);

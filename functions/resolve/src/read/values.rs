@@ -15,7 +15,8 @@ use cdkd_core::template::Lookups;
 use super::Reader;
 
 impl Reader {
-    /// Returns a view of the other stacks that does not ask CloudFormation for exports.
+    /// Returns a view of the other stacks that does not ask CloudFormation for exports. It serves to judge a plan that
+    /// is already made.
     pub fn view_without_cloudformation(&self) -> View<'_> {
         View::new(&self.invocation)
     }
@@ -58,7 +59,7 @@ impl Reader {
     }
 
     /// Finds the stacks that import the exports `names` of a stack, so that the core can decide which of them have to
-    /// stay. In the result, `consumers` are stacks of cdkd, and `importers` are stacks of CloudFormation.
+    /// stay. In the result, `consumers` are stacks of cdkd, and `cloudformation_importers` are the others.
     pub async fn importers(
         &self,
         view: &View<'_>,

@@ -57,6 +57,7 @@ impl ServiceApis {
                 // delete a database whose status is `deleting`.
                 let earlier_delete = self.find_delete(region, type_name, identifier).await?;
                 let doing = format!("delete a resource of type {type_name}");
+                // `for_change` turns a refusal that follows a lost response into an unknown outcome.
                 earlier_delete.ok_or_else(|| refused(&failure.for_change(), &doing))
             }
         }
@@ -70,7 +71,7 @@ impl ServiceApis {
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Progress>> {
         // The delete of a volume can be polled only by the id of its snapshot, which is not known here. So an earlier
-        // delete of a volume is never found. Only a volume has an `last_request` request.
+        // delete of a volume is never found. Only a volume has a last request.
         let is_volume = last_request(type_name, identifier).is_some();
         if is_volume {
             return Ok(None);
@@ -126,6 +127,7 @@ impl ServiceApis {
         let Some(request) = last_request(type_name, identifier) else { return Ok(Status::Success) };
         match self.ask_or_refusal(&request, region, doing).await? {
             Err(refusal) if !is_missing(&refusal.code) => Ok(failed(refusal.message)),
+            // The request has succeeded, or the resource is gone already.
             _ => Ok(Status::Success),
         }
     }

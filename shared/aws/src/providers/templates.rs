@@ -1,4 +1,5 @@
-//! Fetches templates that are not in the cloud assembly: nested templates and included files in S3, and the results of macros.
+//! Fetches templates that are not in the cloud assembly: nested templates and included files in S3. `macros.rs` uses
+//! the same cache for the results of macros.
 //!
 //! Each result is cached in the *runs bucket*, where runs keep their documents. So the deploy of a saved plan uses exactly the templates
 //! that the plan has shown, even if their source has changed since.
@@ -64,6 +65,8 @@ pub async fn download(
     key: &RecordKey,
     url: &TemplateUrl,
 ) -> Result<Vec<u8>> {
+    // The digest gives each planning run a cache of its own for each object. No execution has a `~` in its name, so
+    // this folder cannot be that of a run.
     let version = url.version.as_deref().unwrap_or_default();
     let source_digest = Digest::compute(format!("{planning_run} {url} {version}").as_bytes());
     let object_key = format!("runs/~{source_digest}/{}/{}/nested.json", key.stack, key.region);

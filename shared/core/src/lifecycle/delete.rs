@@ -55,6 +55,7 @@ impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
         let address = &step.address;
+        // A step without an earlier state has nothing to delete.
         let Some(planned) = RecordedResource::from_delete_step(step) else { return Ok(StepEnd::Unchanged) };
 
         return_if_unfinished!(self.recover_calls_of_this_run(address).await?);
@@ -117,6 +118,7 @@ impl Engine<'_> {
             // is used.
             tainted.state.set_doubtful(true);
         }
+        // The record keeps the run in which the delete has first failed. `discard_tainted` skips such a resource.
         if tainted.state.failed_delete().is_none() {
             tainted.state.set_failed_delete(Some(self.nonce_of_run()));
         }
@@ -132,7 +134,9 @@ impl Engine<'_> {
     pub(super) async fn discard_tainted(&self, address: &ResourceAddress) -> Result<End> {
         for recorded in self.resources_of(address) {
             if recorded.taint().is_some() && recorded.state.failed_delete().is_none() {
-                return_if_unfinished!(self.delete_tainted_or_warn(&recorded).await?.unwrap_or(End::Done));
+                // A failed delete (`None`) has become a warning, and does not hold up the create.
+                let end = self.delete_tainted_or_warn(&recorded).await?.unwrap_or(End::Done);
+                return_if_unfinished!(end);
             }
         }
         Ok(End::Done)
@@ -259,6 +263,7 @@ impl Engine<'_> {
     ) -> Result<StepEnd> {
         let RecordedResource { address: logical_id, state, .. } = recorded;
 
+        // From here on, `changes_on_success` is `request.then`. The cases that send no delete store it directly.
         let mut request =
             Request::new(Operation::Delete, logical_id, &physical.type_name, changes_on_success);
         request.identifier = Some(physical.identifier.clone());
@@ -310,6 +315,15 @@ impl Engine<'_> {
 
     /// Finds out whether this stack still owns a physical resource. The evidence is a generated id, the tags that cdkd
     /// has set on the create (its *marks*), or the records of other stacks.
+    ///
+    /// The first of these that applies decides:
+    ///
+    /// 1. The resource of an opaque provider counts as owned.
+    /// 2. The resource is read if there is a doubt, or if it has marks and no generated id. Its tags or its absence
+    ///    may decide.
+    /// 3. A tainted resource that still lacks a proof counts as foreign.
+    /// 4. Without a doubt, a generated id or the marks on record are enough.
+    /// 5. The resource counts as owned unless another stack has it on record.
     pub(super) async fn ownership(
         &self,
         recorded: &RecordedResource,
@@ -392,7 +406,9 @@ impl Engine<'_> {
     /// Whether a physical resource is an attachment that a create overwrites, and its parent is not among the
     /// resource's dependencies in this stack. An example is an inline policy on an imported role.
     fn is_setting_of_external_resource(&self, state: &ResourceState, physical: &PhysicalResource) -> bool {
-        if !physical.identity.is_attachment() || !direct_calls::has_existence_check(&physical.type_name) {
+        // Such a type has a read before its create, because the create itself would not refuse an existing setting.
+        let is_overwritten_by_create = direct_calls::has_existence_check(&physical.type_name);
+        if !physical.identity.is_attachment() || !is_overwritten_by_create {
             return false;
         }
 

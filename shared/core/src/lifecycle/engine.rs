@@ -75,7 +75,8 @@ pub struct Engine<'h> {
     /// The resources that the clean-up, destroy or rollback of this invocation is going to remove. This is no work
     /// queue: companions and API stages only look up in it what is about to go.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
-    /// For each physical resource, the logical ids that refer or have referred to it. The index is built on first use.
+    /// For each physical resource, the logical ids that refer or have referred to it. It lets `other_entries_for`
+    /// avoid a search of the whole record, and is built on first use.
     index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>>>,
     /// One lock for each physical resource that a step has worked on.
     locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
@@ -89,6 +90,7 @@ pub(super) fn affected_identities(
     address: &ResourceAddress,
     state: &ResourceState,
 ) -> BTreeSet<ResourceIdentity> {
+    // The properties can identify a resource before its create, when the state has no physical id yet.
     let described = identity::described(state.type_name(), state.properties());
     let mut identities: BTreeSet<_> = described.into_iter().map(|physical| physical.identity).collect();
     if !state.id().is_empty() {
@@ -237,6 +239,7 @@ impl<'h> Engine<'h> {
             change.apply(&mut self.host.record().borrow_mut());
 
             let Some((logical_id, state)) = change.resource() else { continue };
+            // An index that is not built yet will get this state from the record.
             if let Some(index) = &mut *self.index.borrow_mut() {
                 add_to_index(index, logical_id, state);
             }
@@ -289,7 +292,8 @@ impl<'h> Engine<'h> {
         entries
     }
 
-    /// Returns another stack that has a physical resource on record.
+    /// Returns another stack that has a physical resource on record. `reach` says which stacks are searched. Their
+    /// records are read once per invocation and `reach`.
     pub(super) async fn other_owner(
         &self,
         identity: &ResourceIdentity,
@@ -303,6 +307,7 @@ impl<'h> Engine<'h> {
         let mut owner_by_identity: BTreeMap<ResourceIdentity, RecordKey> = BTreeMap::new();
         let mut visit = |key: &RecordKey, record: &Record| {
             for physical in certainly_owned_identities(record) {
+                // The same name in another region is another resource, unless it belongs to IAM, which is global.
                 if physical.is_global() || key.region == self.key().region {
                     owner_by_identity.insert(physical, key.clone());
                 }

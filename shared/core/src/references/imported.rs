@@ -34,8 +34,10 @@ pub struct Imported {
     pub outputs: IndexMap<OutputRead, FoundValue>,
     /// Exports of stacks that CloudFormation manages. Nothing in them is a dynamic reference (requirement S15).
     pub foreign_exports: IndexMap<ExportName, Foreign>,
+    /// The values of `Fn::GetStackOutput` that come from stacks that CloudFormation manages.
     pub foreign_outputs: IndexMap<OutputRead, String>,
-    /// The `ETag` of each producer's record from which a value came.
+    /// The `ETag` of each producer's record from which an export came. `producers_to_recheck` passes it on, so that a
+    /// later change of that record is noticed.
     pub etags: BTreeMap<RecordKey, String>,
     /// The exports that are known only after the deploy of another stack of this run, each with that stack. An example
     /// is the ARN of a queue that the run has yet to create (requirement E37).
@@ -47,7 +49,8 @@ pub struct Imported {
     pub may_change: BTreeMap<(RecordKey, String), ChangeLikelihood>,
     /// The retired exports: they have left the producer's template, and only their existing importers may use them.
     pub retired: BTreeSet<ExportName>,
-    /// The stacks whose outputs are read, and that cdkd will destroy at their expiry time.
+    /// The stacks whose outputs are read, and that cdkd will destroy at their expiry time. `producers_to_recheck`
+    /// includes them, because that destroy may begin while the read is being recorded.
     pub expiring: BTreeSet<RecordKey>,
 }
 
@@ -166,6 +169,7 @@ impl Imported {
         }
         for (output, value) in &self.foreign_outputs {
             if let Some(entry) = entry_to_record(output, template_reads, account) {
+                // `output_reads` gets all reads, and `cfn_output_reads` marks those that came from CloudFormation.
                 reads.cfn_output_reads.insert(CfnOutputRead(entry.clone()));
                 add_output_read(&mut reads, entry, &Value::from(value.as_str()));
             }
@@ -230,19 +234,21 @@ impl Imported {
 
         let mut digests = Map::new();
         for import in imports {
+            // The import gets no digest if this deploy has not got its value from a stack of cdkd.
             let Some(found) = self.exports.get(import.export()) else { continue };
             let new_digest = digest(&found.value);
 
             // `self` has the values for all nested stacks, so this stack may never have got the new value. For example,
             // the import has moved from this nested stack to another one. This record still lists the import, because
-            // an old function with the earlier value waits for its delete. So the new digest is stored only if `holds`
-            // has it, or has no entry or no digest, which stands for any value.
-            let may_hold_value = holds.get(&import.export_name).is_none_or(|values| {
-                values
-                    .iter()
-                    .any(|held| held.value.as_ref().is_none_or(|held_digest| *held_digest == new_digest))
-            });
-            if may_hold_value {
+            // an old function with the earlier value waits for its delete. So the new digest is stored only if the
+            // stack may hold the new value. In `holds`, a missing entry or digest stands for any value.
+            let may_be_new_value =
+                |held: &Provenance| held.value.as_ref().is_none_or(|held_digest| *held_digest == new_digest);
+            let may_hold_new_value = match holds.get(&import.export_name) {
+                Some(held_values) => held_values.iter().any(may_be_new_value),
+                None => true,
+            };
+            if may_hold_new_value {
                 digests.insert(import.export_name, new_digest.into());
             }
         }
@@ -288,7 +294,13 @@ fn is_output_of_nested_stack(location: &TemplateLocation) -> bool {
     location.logical_id.is_none() && split_parent(stack).is_some()
 }
 
-/// The serialized form: `{exports, outputs, cloudFormation?}`. Values are in stored form.
+/// The serialized form of `Imported`. Its values have dynamic references instead of secrets. For example:
+///
+/// ```text
+/// {"exports": {"VpcId": {"stack": "Network", "region": "us-east-1", "value": "vpc-1", "text": null}},
+///  "outputs": [],
+///  "cloudFormation": [{"export": "ZoneId", "region": "us-east-1", "value": "Z1"}]}
+/// ```
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {

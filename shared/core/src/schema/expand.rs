@@ -19,10 +19,11 @@ pub struct ExpandedPart {
     /// part has the same target. If the target is not known yet, the key has its position instead:
     /// `RoleName#0`.
     pub key: String,
-    /// `AWS::IAM::RolePolicy`
+    /// The type of the part, such as `AWS::IAM::RolePolicy`.
     pub type_name: &'static str,
     /// The identifier that Cloud Control will return. It is `None` while the target is not known.
     pub identifier: Option<String>,
+    /// The properties of the part: its target, and those that all parts share, such as the `PolicyDocument`.
     pub desired: Value,
 }
 
@@ -52,13 +53,13 @@ pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> 
     let expansion = expansion(type_name)?;
     let mut parts: Vec<ExpandedPart> = Vec::new();
 
-    // Each entry has the list property of the resource (`Roles`), the type of its parts, and their property for the target (`RoleName`).
-    for &(list, type_name, property) in expansion.targets {
+    // An example of an entry is `("Roles", "AWS::IAM::RolePolicy", "RoleName")`.
+    for &(list_property, part_type, target_property) in expansion.targets {
         // CloudFormation accepts a single value instead of a list with one item.
-        for (position, target) in items_or_single(&properties[list]).iter().enumerate() {
+        for (position, target) in items_or_single(&properties[list_property]).iter().enumerate() {
             let key = match scalar(target) {
-                Some(name) => format!("{property}:{name}"),
-                None => format!("{property}#{position}"),
+                Some(name) => format!("{target_property}:{name}"),
+                None => format!("{target_property}#{position}"),
             };
             if parts.iter().any(|part| part.key == key) {
                 continue;
@@ -70,10 +71,10 @@ pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> 
                     desired.insert(name.to_owned(), value.clone());
                 }
             }
-            desired.insert(property.to_owned(), target.clone());
+            desired.insert(target_property.to_owned(), target.clone());
             let desired = Value::Object(desired);
-            let identifier = lookup(type_name).and_then(|schema| identifier(&schema, &desired));
-            parts.push(ExpandedPart { key, type_name, identifier, desired });
+            let identifier = lookup(part_type).and_then(|schema| identifier(&schema, &desired));
+            parts.push(ExpandedPart { key, type_name: part_type, identifier, desired });
         }
     }
     Some(parts)

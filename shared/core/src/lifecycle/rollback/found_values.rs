@@ -68,7 +68,8 @@ fn properties_to_read(schema: &TypeSchema, state: &ResourceState, desired: &Valu
     names
 }
 
-/// Returns the value to which a property would be reset, if AWS can be asked for the real one.
+/// Returns the value to which a property would be reset. Returns `None` if the real value is not to be read: the
+/// property is never reset to a value, is write-only, or is a free text.
 fn default_of_readable_property(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<Value> {
     let Reset::To(default) = schema::reset(&schema.type_name, name, state.properties())? else { return None };
 
@@ -104,10 +105,11 @@ pub(crate) fn restore_found_values(target: &Target<'_>, state: &ResourceState, p
 
     let found = state.found_values();
     for operation in patch {
-        let Some(name) = schema::patched_property(operation).filter(|name| !is_set(&target.desired, name))
-        else {
+        let Some(name) = schema::patched_property(operation) else { continue };
+        // Only a property that the earlier deploy did not set gets its found value.
+        if is_set(&target.desired, &name) {
             continue;
-        };
+        }
         if let Some(value) = found.get(&name) {
             *operation = json!({ "op": "add", "path": operation["path"], "value": value });
         }

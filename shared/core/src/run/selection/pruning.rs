@@ -7,8 +7,9 @@
 //! For example, an app drops `Dev/Old` and `Prod/Old`. Then `deploy 'Dev/*' --prune` destroys the first, and only
 //! prints a notice for the second.
 //!
-//! `pruned.rs` calls `new`, `find_new_stacks`, `enable_auto_moves` (only with `--moves auto`), `candidates`, and then
-//! `decide` for each candidate. An [`Extract`] is the short form of a state record, with its app and its references.
+//! `pruned.rs` calls `new`, `find_new_stacks`, `enable_auto_moves` (only with `--moves auto`), `notices_of_unowned`,
+//! `candidates`, and then `decide` for each candidate. An [`Extract`] is the short form of a state record, with its app
+//! and its references.
 
 use std::collections::BTreeSet;
 
@@ -159,6 +160,7 @@ impl<'p> Pruning<'p> {
         stacks_of_stage: &BTreeSet<RecordKey>,
     ) -> Outcome<'p> {
         let is_stage_deployed = !stacks_of_stage.is_empty();
+        // This comes before `--prune`, which would destroy resources that a later deploy could move to the successor.
         if let Some(successor) = self.unselected_successor(key, stage) {
             return if is_stage_deployed {
                 Outcome::AwaitsSuccessor(successor)
@@ -208,13 +210,16 @@ enum Outcome<'p> {
     Destroyed,
     /// The stack was renamed, and its resources move to the new stack.
     MovesTo(&'p StackName),
-    /// Its resources may belong to a new stack, and the run deploys nothing of that stage.
+    /// Its resources may belong to a new stack outside of the run, and the run deploys nothing of that stage.
     AwaitsStage,
     /// Its resources may belong to this new stack, which the run omits from the stage.
     AwaitsSuccessor(&'p RecordKey),
+    /// The run deploys nothing of its stage. Unlike with `AwaitsStage`, cdkd expects no later move of its resources, so
+    /// the notice suggests a destroy.
     StageNotSelected,
     /// The stack looks renamed, but the input lacks `--moves auto`.
     MayBeRenamed(&'p StackName),
+    /// The run deploys its stage, but the input lacks `--prune`.
     Stays,
 }
 

@@ -29,6 +29,7 @@ fn for_new_resource(step: &Step, record: &Record) -> Option<String> {
         return None;
     }
 
+    // A resource is *imported* if cdkd has taken it over instead of creating it.
     let is_adopted_stack = record.resource_states().any(|(_, state)| state.is_imported());
     if !is_adopted_stack {
         return None;
@@ -56,8 +57,10 @@ fn can_be_released(step: &Step) -> bool {
 
 /// Warns if a step takes a resource out of the CloudFormation stack in which the adoption has left it.
 fn for_existing_resource(step: &Step, state: &ResourceState) -> Option<String> {
+    // Only a resource that was left in a CloudFormation stack has an `Address`.
     let Address { stack, .. } = Address::from_state(state)?;
 
+    // The `ServiceToken` of a custom resource is the ARN of its handler.
     let changes_handler = state.properties()["ServiceToken"] != step.desired["ServiceToken"];
     let consequence = match step.operation {
         Operation::Replace => "its replacement will not be in that stack",

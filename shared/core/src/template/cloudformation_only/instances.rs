@@ -78,6 +78,7 @@ fn needs_stack_for_instances(resource: &Resource) -> bool {
     let facts = facts(&resource.type_name);
     let is_configured = !cfn_init_metadata(resource).is_empty();
     let is_launch_template = facts.cloudformation.has_user_data_of_group;
+    // A launch template is still configured if step 1 could not move its configuration to a launcher.
     if is_launch_template && is_configured {
         return true;
     }
@@ -125,6 +126,7 @@ fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, L
 /// Whether a resource is a group or an instance that uses this launch template.
 fn starts_instances_from(resource: &Resource, launch_template: &str) -> bool {
     let facts = facts(&resource.type_name);
+    // `starts_instances` excludes wait conditions, which wait for signals too.
     let is_group_or_instance = facts.cloudformation.may_wait_for_signals && facts.timing.starts_instances;
     is_group_or_instance && refers_to(&resource.properties, launch_template)
 }
