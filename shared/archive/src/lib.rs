@@ -39,8 +39,9 @@ pub const LINK: u32 = 0o120_777;
 /// The Unix mode of a folder. The name of such an entry ends with a slash.
 pub const FOLDER: u32 = 0o040_755;
 
-/// The Unix modes of a file that everyone may read, and of one that everyone may also run.
+/// The Unix mode of a file that everyone may read.
 const READABLE: u32 = 0o644;
+/// The Unix mode of a file that everyone may read and run.
 const EXECUTABLE: u32 = 0o755;
 /// The bits of a Unix mode that let the owner, the group or others run a file.
 const ANY_EXECUTE_BIT: u32 = 0o111;
@@ -67,7 +68,7 @@ impl Archive {
         self
     }
 
-    /// Creates an archive of all files below a folder. Their names are paths with `/`.
+    /// Creates an archive of the files below a folder, without the lock files of CDK. Their names are paths with `/`.
     pub fn from_folder(folder: &Path) -> Result<Self> {
         let mut entries = BTreeMap::new();
         for (name, path) in paths_under(folder)? {
@@ -168,6 +169,8 @@ pub fn zip_at<'n, T>(
         }
 
         let file = zip.new_file(path).compression_method(CompressionMethod::DEFLATE);
+        // The content passes three layers. `writer` computes its size and CRC-32, the encoder compresses it, and
+        // `entry` writes it to the archive. They are finished in that order.
         let (mut entry, config) =
             file.last_modified(fixed_date).unix_permissions(mode).start().map_err(zip_error)?;
         let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::new(level)));

@@ -16,7 +16,7 @@ use cdkd_core::{Code, Error, Result};
 
 pub use crate::system::{now, random};
 
-/// The settings of the installation that every function gets.
+/// The settings of the installation. If a function does not get a variable, its field is empty or has a default.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub account: Account,
@@ -29,7 +29,7 @@ pub struct Settings {
     /// Buckets of this installation that contain neither records nor documents of runs. Only `bootstrap` gets
     /// them.
     pub other_buckets: Vec<String>,
-    /// The role with which Cloud Control acts.
+    /// The ARN of the role with which Cloud Control acts. Only `resolve`, `provision` and `drift` get it.
     pub exec_role: Option<String>,
     /// The ARNs or patterns of the roles that a stack may use instead of `exec_role`. Only `read-assembly` and `provision` get them.
     pub stack_roles: Vec<String>,
@@ -47,7 +47,8 @@ pub struct Settings {
     pub own_asset_storage: Vec<String>,
     /// The topic that is notified when a run ends, if the installation has one. Only `save-state` gets it.
     pub notice_topic: Option<String>,
-    /// A run with more stacks than this deploys them in batches (*waves*) of this size.
+    /// A run with more stacks than this deploys them in batches (*waves*) of this size. No variable sets it. It is a
+    /// field so that the simulation tests can change it.
     pub stacks_per_wave: usize,
     /// How many earlier templates (*revisions*) a stack keeps for rollbacks. Only `save-state` gets it.
     pub kept_revisions: usize,
@@ -76,7 +77,8 @@ fn list_variable(name: &str) -> Vec<String> {
 }
 
 impl Settings {
-    /// Reads the settings. Fails if a variable is missing or malformed.
+    /// Reads the settings. Fails if the account or the region is missing or malformed. All other variables are
+    /// optional, and a malformed number counts as not set.
     pub fn load() -> Result<Self> {
         let account: Account = required_variable("CDKD_ACCOUNT")?.parse()?;
         let region: Region = required_variable("AWS_REGION")?.parse()?;
@@ -161,6 +163,7 @@ pub fn nonce() -> Result<String> {
 
 /// Returns a random duration between half of `span` and all of it, so that concurrent retries do not collide again.
 pub fn jitter(span: Duration) -> Duration {
+    // Without random numbers, the result is the whole span.
     let byte = random().map_or(255, |bytes| bytes[0]);
     // A byte divided by 510 is between 0 and 0.5.
     span.mul_f64(0.5 + f64::from(byte) / 510.0)

@@ -1,7 +1,7 @@
 //! Finds the CloudFormation stacks that use assets in cdkd's bucket or repository.
 //!
 //! A stack that `cdkdctl release` has handed back to CloudFormation still refers to these assets, although cdkd has no record of it.
-//! They must not be deleted.
+//! They must not be deleted, so `collect-garbage` asks here, and so does `bootstrap` before it destroys the storage.
 //!
 //! Source: AWS CloudFormation API Reference, `DescribeStacks` and `GetTemplate`.
 
@@ -60,6 +60,8 @@ async fn read_asset_use(
         text.push_str(value);
     }
 
+    // A stack may have hashes of assets elsewhere, such as in the storage of `cdk bootstrap`. So it counts only if it
+    // also names cdkd's bucket or repository.
     let uses_storage = text.contains(&storage.bucket) || text.contains(&storage.repository);
     if !uses_storage {
         return Ok(None);

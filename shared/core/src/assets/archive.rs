@@ -1,14 +1,24 @@
 //! This module writes the zip of a folder asset for `publish-assets`. It creates only the *records* of the zip format,
 //! such as the header of a file. The caller writes the bytes of the files between them.
 //!
-//! The same files always give the same archive. Entries are sorted by name and have the earliest time that a
-//! zip can express. Modes are those of the source. As in `cdk-assets`, only files have entries: a link
+//! The same files always give the same archive. The caller passes them sorted by name, and all get the earliest time
+//! that a zip can express. Modes are those of the source. As in `cdk-assets`, only files have entries: a link
 //! becomes the file to which it leads, and a folder has no entry.
 //!
 //! The code does not use the writer of `rawzip`, because that one writes the sizes after every file. Then
 //! nobody could know the size of the archive beforehand, which the check for skipping assets needs, and
 //! programs that read a zip as a stream refuse such files if they are not compressed. The format is described
-//! in PKWARE's APPNOTE; comments give the numbers of its sections.
+//! in PKWARE's APPNOTE; comments give the numbers of its sections. An archive has this layout:
+//!
+//! ```text
+//! for each file:  local header, bytes of the file, data descriptor (only for Content::Deflate)
+//! for each file:  record of the central directory
+//! for zip64 only: zip64 end record, zip64 end locator
+//! last:           end record
+//! ```
+//!
+//! *Zip64* is the extension of the format for sizes and offsets that do not fit into 32 bits, and for counts of files
+//! that do not fit into 16 bits.
 
 use sha2::{Digest as _, Sha256};
 
@@ -111,6 +121,7 @@ pub struct OpenFile {
     name: Vec<u8>,
     mode: u32,
     content: Content,
+    /// The position of the file's local header in the archive.
     offset: u64,
 }
 
@@ -190,6 +201,8 @@ impl Writer {
     /// Adds the record of a file to the central directory (section 4.3.12).
     fn add_to_directory(&mut self, entry: &OpenFile, fields: FileFields) {
         let FileFields { flags, method, crc32, compressed, size } = fields;
+        // The zip64 field has only the numbers that are too large for their own fields. The format fixes this order,
+        // although the ordinary fields have the compressed size first.
         let numbers = [size, compressed, entry.offset];
         let zip64_numbers: Vec<u64> = numbers.into_iter().filter(|number| *number >= IN_ZIP64_32).collect();
         let directory = &mut self.directory;

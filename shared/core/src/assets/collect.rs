@@ -3,6 +3,9 @@
 //! The list of a stack is complete, even if another stack of the run has the same asset. Stacks are deployed
 //! in parallel, and each of them needs its assets first. A list has one entry for each destination, not
 //! for each asset id, because two stacks may have the same asset in two buckets.
+//!
+//! The module also creates the errors of `publish-assets` for a bucket or repository that is missing, or to which
+//! access is denied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,8 +105,8 @@ fn created_by_command(name: &str) -> Error {
 
 /// Removes files that have the same destination as an earlier one. The files may belong to several stacks.
 ///
-/// Fails with `InvalidAssembly` if two such files differ. A key that is a hash of the content proves that
-/// they do not.
+/// Fails with `InvalidAssembly` if two such files have different paths or packagings. That is allowed only if their key
+/// is a hash of the content, which shows that the contents are the same.
 pub fn merge(files: impl IntoIterator<Item = File>) -> Result<Vec<File>> {
     let mut kept: Vec<File> = Vec::new();
     // The position in `kept` of the file for each destination.

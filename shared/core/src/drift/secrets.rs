@@ -47,7 +47,8 @@ impl StackSecrets {
         Self { redactor, on_record }
     }
 
-    /// Whether a text may contain a secret.
+    /// Whether a text may contain a secret. A text that is only an ARN is always shown, even if it contains a known
+    /// plaintext.
     fn may_contain_secret(&self, text: &str) -> bool {
         if is_arn(text) {
             return false;
@@ -75,6 +76,7 @@ impl StackSecrets {
 
     /// Hides the possible secrets in the values and the paths of differences.
     pub fn hide_in_differences(&self, differences: &mut Differences) {
+        // `deployed` has the differences that count as drift, and `others` has the rest.
         for difference in differences.deployed.iter_mut().chain(&mut differences.others) {
             for value in difference.before.iter_mut().chain(&mut difference.now) {
                 self.hide(value);

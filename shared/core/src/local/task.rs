@@ -1,8 +1,9 @@
 //! Derives from an `AWS::ECS::TaskDefinition` what `cdkdctl local` needs to run its containers on the user's machine:
 //! their images, commands, environments and start order. Settings that work only in ECS are refused.
 //!
-//! [`Values`] has the evaluated properties of the task definition. `NoValue` stands there for a value that is not known. Its `symbolic`
-//! form is evaluated from the templates alone, and finds the current asset of an image.
+//! [`Values`] has the evaluated properties of the task definition. In them, `Node::Null` is a property that is not set,
+//! and `Node::NoValue` is one whose value is not known. `Values::symbolic` has the same properties, evaluated from the
+//! templates alone. They lead to the current asset of an image.
 //!
 //! Source: Amazon ECS Developer Guide, "Task definition parameters".
 
@@ -39,6 +40,7 @@ pub struct Container {
     /// The volumes of the task by their names, each with its path in the container and whether it is read-only.
     pub mounts: Vec<(String, String, bool)>,
     pub is_root_read_only: bool,
+    /// Whether the task ends when this container exits (`Essential`).
     pub is_essential: bool,
     /// The names of the containers for which this container waits, each with the state that it has to reach.
     pub depends_on: Vec<(String, Condition)>,
@@ -50,7 +52,9 @@ pub struct Container {
 #[strum(serialize_all = "UPPERCASE")]
 pub enum Condition {
     Start,
+    /// The container has exited, with any status.
     Complete,
+    /// The container has exited with status 0.
     Success,
     Healthy,
 }
@@ -63,9 +67,10 @@ pub struct HealthCheck {
 }
 
 impl Task {
-    /// Returns the environment of the container with this name, or else of the first essential one.
+    /// Returns the environment of the container with this name. Without a name, it takes the first essential container.
+    /// Unlike `new`, this does not refuse the settings that need ECS.
     ///
-    /// Fails with `InvalidInput` if there is none.
+    /// Fails with `InvalidInput` if there is no such container.
     pub fn environment(properties: &Node, name: Option<&str>) -> Result<Vec<Variable>> {
         let definitions = items(field(properties, "ContainerDefinitions"));
         let selected = match name {
@@ -233,7 +238,8 @@ fn read_number(node: &Node, name: &str) -> Option<u64> {
     plain(field(node, name))?.parse().ok()
 }
 
-/// Returns the variables and secrets of a container. A list that could not be resolved becomes one unresolved variable.
+/// Returns the variables and secrets of a container. If a whole list is not known, neither are the names in it. It then
+/// becomes one unresolved variable with the name of the property, `Environment` or `Secrets`.
 fn container_environment(container: &Node) -> Vec<Variable> {
     let mut variables = Vec::new();
     for (property_name, is_secret) in [("Environment", false), ("Secrets", true)] {
@@ -256,7 +262,12 @@ fn container_environment(container: &Node) -> Vec<Variable> {
 /// Turns the `ValueFrom` of a container's secret into a dynamic reference.
 ///
 /// `ValueFrom` is either the ARN of a Secrets Manager secret, or the name or ARN of an SSM parameter. The ARN of a
-/// secret may be followed by a JSON key, a version stage and a version id, as in `…:secret:db-a1b2c3:password::`.
+/// secret may be followed by a JSON key, a version stage and a version id, as in the first example:
+///
+/// ```text
+/// arn:…:secret:db-a1b2c3:password::   {{resolve:secretsmanager:arn:…:secret:db-a1b2c3:SecretString:password::}}
+/// /app/token                          {{resolve:ssm-secure:/app/token}}
+/// ```
 fn secret_reference(value_from: &str) -> Text {
     // The ARN of a secret has seven parts. The eighth part has the key, the stage and the version.
     let parts: Vec<&str> = value_from.splitn(8, ':').collect();

@@ -16,13 +16,18 @@ use crate::stack_plan::live::compare::compare;
 use crate::stack_plan::live::same::parse_embedded_json;
 use crate::state::ResourceState;
 
-/// The key of the [`AddedStatements`] in the metadata of the template for the final update.
+/// The key of the [`AddedStatements`] in the metadata of the template for the final update. Its value is a list:
+///
+/// ```text
+/// [{"repository": "images", "policy": {"Version": "2012-10-17", "Statement": [{"Sid": "Pull", …}]}}]
+/// ```
 const STATEMENTS_KEY: &str = "cdkd:statements";
 const POLICY_PROPERTY: &str = "RepositoryPolicyText";
 
 /// The statements for AWS services that the live policy of a repository has, but the app does not declare.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AddedStatements {
+    /// The name of the repository.
     pub repository: String,
     /// A policy with only these statements.
     policy: Value,
@@ -101,7 +106,8 @@ fn is_added_by_aws(schema: &TypeSchema, statement: &Value, declared_policy: &Val
 
 /// Whether two statements have the same `Sid`, or drift detection finds no difference between them.
 fn is_same_statement(schema: &TypeSchema, declared: &Value, live: &Value) -> bool {
-    // Only the two statements are compared, so there is no baseline of an earlier drift check.
+    // `compare` takes the properties of a resource, so each statement is passed in the place of the whole policy. There
+    // is no baseline of an earlier drift check.
     let baseline = None;
     let differences =
         compare(schema, &json!({ POLICY_PROPERTY: declared }), baseline, &json!({ POLICY_PROPERTY: live }));

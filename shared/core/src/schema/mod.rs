@@ -105,7 +105,7 @@ pub struct TypeSchema {
     /// The property that `Ref` returns, if that is not the identifier.
     pub reference: Option<String>,
     /// The documented attributes that are neither read-only nor a part of the identifier. Most are also properties, which AWS
-    /// chooses if a template leaves them out.
+    /// chooses if a template leaves them out. `provision` stores their live values for a later `Fn::GetAtt`.
     pub more_attributes: Vec<String>,
     /// Properties that a create needs.
     pub required: Vec<String>,
@@ -164,6 +164,9 @@ pub(crate) fn has_secret_word(name: &str) -> bool {
 
 /// Masks the texts in an attribute whose names suggest a secret, at any depth. For example, `Password` is masked, and
 /// so is `Credentials.Key`. `SecretArn` and `Credentials.UserName` are not.
+///
+/// This is a guess by names. `provision` uses it for a type that is not in the table, because nobody has reviewed which
+/// of its attributes are secrets.
 pub fn mask_secrets(name: &str, value: &mut Value) {
     let is_inside_secret = false;
     mask_at_any_depth(name, is_inside_secret, value);
@@ -279,7 +282,8 @@ impl TypeSchema {
         self.provisionable() && self.handlers.contains(&Handler::Update)
     }
 
-    /// Whether a change at this path may change a create-only property.
+    /// Whether a change at this path may change a create-only property. Unlike `is_read_only` and `is_write_only`, this
+    /// is also true for a path that only contains such a property.
     ///
     /// For example, if `Config/Name` is create-only, this is true for `Config/Name`, for every path inside it, and for
     /// `Config`. A change of `Config` may still leave the name as it is. [`Self::changed_create_only`] compares the
@@ -416,23 +420,29 @@ impl TypeSchema {
 
 /// Writes a line of the table: the name of the type and a field `key=value` for everything that is not empty.
 /// Paths are separated by commas, because no name in a schema contains a space, a comma or a colon.
+///
+/// ```text
+/// AWS::New::Thing can=crd id=Id create-only=ThingName read-only=Id delete-first types=ThingName
+/// ```
+///
+/// `can` has the first letters of the handlers. Each additional identifier gets a field `or` of its own.
 impl fmt::Display for TypeSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.type_name)?;
         if !self.handlers.is_empty() {
             write!(f, " can={}", self.handlers.iter().map(|handler| handler.letter()).collect::<String>())?;
         }
-        write_paths(f, "id", &self.primary_identifier)?;
+        write_list_field(f, "id", &self.primary_identifier)?;
         for other in &self.additional_identifiers {
-            write_paths(f, "or", other)?;
+            write_list_field(f, "or", other)?;
         }
-        write_paths(f, "create-only", &self.create_only)?;
-        write_paths(f, "maybe-create-only", &self.conditional_create_only)?;
-        write_paths(f, "read-only", &self.read_only)?;
-        write_paths(f, "write-only", &self.write_only)?;
-        write_paths(f, "ref", self.reference.as_slice())?;
-        write_paths(f, "attributes", &self.more_attributes)?;
-        write_paths(f, "required", &self.required)?;
+        write_list_field(f, "create-only", &self.create_only)?;
+        write_list_field(f, "maybe-create-only", &self.conditional_create_only)?;
+        write_list_field(f, "read-only", &self.read_only)?;
+        write_list_field(f, "write-only", &self.write_only)?;
+        write_list_field(f, "ref", self.reference.as_slice())?;
+        write_list_field(f, "attributes", &self.more_attributes)?;
+        write_list_field(f, "required", &self.required)?;
         if self.delete_then_create {
             f.write_str(" delete-first")?;
         }
@@ -449,12 +459,12 @@ impl fmt::Display for TypeSchema {
     }
 }
 
-fn write_paths(f: &mut fmt::Formatter<'_>, key: &str, paths: &[impl ToString]) -> fmt::Result {
-    if paths.is_empty() {
+fn write_list_field(f: &mut fmt::Formatter<'_>, key: &str, items: &[impl ToString]) -> fmt::Result {
+    if items.is_empty() {
         return Ok(());
     }
-    let paths: Vec<String> = paths.iter().map(ToString::to_string).collect();
-    write!(f, " {key}={}", paths.join(","))
+    let texts: Vec<String> = items.iter().map(ToString::to_string).collect();
+    write!(f, " {key}={}", texts.join(","))
 }
 
 fn split_paths(text: &str) -> Vec<PropertyPath> {
@@ -506,7 +516,7 @@ fn resolve<'s>(schema: &'s Value, mut node: &'s Value) -> Option<&'s Value> {
 }
 
 /// Returns an array with the values of the properties that name a resource: those of its identifier, and its optional
-/// name. A property that is not set gives `null`.
+/// name. A property that is not set gives `null`. Callers search the array to learn whether a value is part of a name.
 pub(crate) fn names_in(type_name: &str, properties: &Value) -> Value {
     let schema = lookup(type_name).unwrap_or_default();
     let mut naming_properties: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();

@@ -29,13 +29,15 @@ pub(crate) enum Context {
     /// An argument that says what to read from another stack. It must be known before anything is deployed
     /// (requirement E30).
     ReadArgument,
-    /// Like `ReadArgument`, but the argument may refer only to pseudo parameters (requirement G1).
+    /// The `RoleArn` of an `Fn::GetStackOutput`. It is like a `ReadArgument`, but may use neither parameters of the
+    /// template nor `Fn::If`. Pseudo parameters are allowed (requirement G1).
     LiteralReadArgument,
 }
 
 /// Visits expressions and collects what they refer to and what is wrong with them.
 pub(crate) struct Analyzer<'t> {
     pub template: &'t Template,
+    /// The values of the template's conditions. The map is empty while the section `Conditions` itself is analyzed.
     conditions: &'t IndexMap<String, bool>,
     context: Context,
     /// Whether the visited expression will be evaluated. It is false in the branch of an `Fn::If` that is not
@@ -159,7 +161,8 @@ impl<'t> Analyzer<'t> {
         }
     }
 
-    /// Checks the argument of a `Ref`. `fragment` is the text of the template that contains the name.
+    /// Checks the argument of a `Ref`. `fragment` is the text of the template that contains the name. Here and in
+    /// `visit_resource`, it is used only for the detail `fragment` of an error.
     pub(crate) fn visit_ref(&mut self, name: &'t str, fragment: &str, at: &Path<'_>) {
         if self.template.parameters.contains_key(name) {
             if self.context == Context::LiteralReadArgument {

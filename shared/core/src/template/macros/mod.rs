@@ -9,6 +9,9 @@
 //! 2. The caller (`shared/aws/src/providers/macros.rs`) creates the change set and reads its processed template.
 //! 3. [`Expansion::finish`] turns each placeholder back into a `Ref`, and restores all else that step 1 has taken out.
 //!
+//! A *deploy-time macro* is needed by a single resource, and runs during the deploy in a single-resource stack. There
+//! are two: `AWS::SecretsManager-…` for a hosted rotation of a secret, and SAM for an `AWS::Serverless::Application`.
+//!
 //! A macro of the user might compute something from a placeholder, which would be wrong for the real value. Two checks look for that.
 //! `comparison` runs the macros again with other placeholders, and `confirmation` runs them with the real values once the deploy has them.
 //!
@@ -66,10 +69,11 @@ type Document = Map<String, Value>;
 /// empty if cdkd can handle all macros by itself, as it can `AWS::LanguageExtensions`. It is also empty if the template
 /// has a macro of AWS that cdkd refuses.
 pub fn needed(template: &[u8]) -> BTreeSet<String> {
-    // Most templates have neither `Transform` nor `Fn::Transform`, and need not be parsed.
+    // Most templates have neither `Transform` nor `Fn::Transform`, and need not be parsed. Both keys end like this.
     if memchr::memmem::find(template, b"Transform\"").is_none() {
         return BTreeSet::new();
     }
+    // The error of a malformed template is reported when the template is parsed for the deploy.
     let Ok(document) = parse_document(template) else { return BTreeSet::new() };
     let mut names: BTreeSet<String> =
         declared_macros(&document).filter_map(name_of).map(str::to_owned).collect();
@@ -82,7 +86,7 @@ pub fn needed(template: &[u8]) -> BTreeSet<String> {
     if !uses_sam(&document) {
         names.remove(SAM);
     }
-    names.retain(|name| name == SAM || !is_handled_by_cdkd(name));
+    names.retain(|name| !is_handled_by_cdkd(name));
 
     // The other macros of AWS do their work while CloudFormation deploys, so a change set cannot run them. The template
     // then stays as it is, and `template::check` refuses it.
@@ -97,10 +101,15 @@ fn uses_sam(document: &Document) -> bool {
     document.contains_key("Globals") || any_map(document, &has_sam_type)
 }
 
-/// Whether cdkd evaluates a macro by itself, or runs it in a single-resource stack during the deploy. The latter
-/// applies to the rotation of secrets, and to SAM as far as serverless applications need it.
+/// Whether a macro needs no change set, because cdkd evaluates it by itself or runs it only during the deploy.
 fn is_handled_by_cdkd(macro_name: &str) -> bool {
-    macro_name == LANGUAGE_EXTENSIONS || is_supported_macro(macro_name)
+    macro_name == LANGUAGE_EXTENSIONS || runs_only_at_deploy_time(macro_name)
+}
+
+/// Whether a macro is a deploy-time macro other than SAM. SAM also runs in the change set, where it expands everything
+/// except serverless applications.
+fn runs_only_at_deploy_time(macro_name: &str) -> bool {
+    macro_name != SAM && is_supported_macro(macro_name)
 }
 
 /// Whether a macro of the user may read a parameter, although the template does not refer to it. Such a template has
@@ -199,6 +208,7 @@ pub struct Expansion {
     /// The expressions that have become parameters of the request.
     hidden: HiddenExpressions,
     /// The parameters of the template that have got placeholders, except for `BootstrapVersion`, which no macro cares about.
+    /// Their values are not known yet, are secret, or are too long for the request.
     unknown_parameters: Vec<String>,
 }
 
@@ -319,12 +329,12 @@ impl Expansion {
         Digest::compute(json!([self.stack, self.template, self.parameters, run]).to_string().as_bytes())
     }
 
-    /// Returns the template to deploy. `processed` is the result of the macros. `name` and `id` are those of the temporary stack that
-    /// has the change set.
+    /// Returns the template to deploy. `processed` is the result of the macros. `temporary_name` and `temporary_id`
+    /// are the name and the id of the temporary stack that has the change set.
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`] if a macro has changed a placeholder, and [`Code::InvalidTemplate`] if macros are left.
-    pub fn finish(&self, processed: &str, name: &str, id: &str) -> Result<Vec<u8>> {
+    pub fn finish(&self, processed: &str, temporary_name: &str, temporary_id: &str) -> Result<Vec<u8>> {
         let location = TemplateLocation::stack(self.stack.as_str());
         let unusable = |error: Error| {
             Error::new(
@@ -339,7 +349,7 @@ impl Expansion {
         // The placeholders become texts, references and expressions again. The temporary stack's name and id become pseudo parameters.
         reveal_texts(&mut template).map_err(|error| error.location(&location))?;
         self.placeholders
-            .with_stack(name, id)
+            .with_stack(temporary_name, temporary_id)
             .replace_by_references(&mut template)
             .map_err(|error| error.location(&location))?;
         self.hidden.restore(&mut template);
@@ -348,6 +358,7 @@ impl Expansion {
         restore_long_descriptions(&mut template, &self.original);
         restore_parameters(&mut template, &self.original);
         restore_applications(&mut template, &self.original);
+        // This always matches, because the template was created as an object above.
         let Value::Object(mut template) = template else { return Ok(Vec::new()) };
         if let Some(rules) = self.original.get("Rules") {
             template.insert("Rules".to_owned(), rules.clone());
@@ -379,8 +390,9 @@ struct RequestParameter {
 }
 
 impl RequestParameter {
-    /// Declares the parameter without its real type and constraints. cdkd has checked the value already, and for an AWS-specific type
-    /// CloudFormation would check that the resource exists.
+    /// Declares the parameter without its real type and constraints. cdkd has checked the value already, and for an
+    /// AWS-specific type CloudFormation would check that the resource exists. A number without a real value is declared
+    /// as a string, because its placeholder is no number.
     fn declaration(&self) -> Value {
         let type_name = match self.kind {
             ParameterType::Number if self.value.is_some() => "Number",
@@ -412,6 +424,7 @@ fn declared_parameters(
 /// Encodes the value of a parameter for the request. Returns `None` if the value is secret, unknown or too long.
 fn value_for_request(value: &Node, no_echo: bool) -> Option<String> {
     let text = plain_text(value)?;
+    // An empty value has nothing to keep secret, so it is sent even with `NoEcho`.
     if no_echo && !text.is_empty() {
         return None;
     }
@@ -522,7 +535,7 @@ fn restore_deploy_time_macros(template: &mut Document, original: &Document) {
 fn leave_out_deploy_time_macros(request: &mut Document, original: &Document) {
     let mut macros = Vec::new();
     for call in declared_macros(original) {
-        if name_of(call).is_some_and(|name| name == SAM || !is_supported_macro(name)) {
+        if name_of(call).is_some_and(|name| !runs_only_at_deploy_time(name)) {
             macros.push(call.clone());
         }
     }
