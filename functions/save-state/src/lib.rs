@@ -124,6 +124,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 /// Checks and parses the payload, and carries out its action.
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // People invoke these actions too, and may misspell a field. The state machines write the payloads of all others.
+    // So a payload without an action comes from a person. It is checked like `unlock`, and cannot be parsed below.
     let warnings = match payload["action"].as_str() {
         Some("unlock") | None => check_fields(&payload, &forms::UNLOCK)?,
         Some("restore") => check_fields(&payload, &forms::RESTORE)?,
@@ -206,7 +207,8 @@ async fn each<'a, T, F: Future>(items: &'a [T], work: impl FnMut(&'a T) -> F) ->
     concurrently(AT_ONCE, items.iter().map(work)).await
 }
 
-/// Succeeds if all results are `Ok`. Otherwise returns the error that [`Error::first`] chooses.
+/// Succeeds if all results are `Ok`. Otherwise returns the first error, and prefers a retryable one, so that the whole
+/// step is tried again.
 fn all_of(outcomes: Vec<Result<()>>) -> Result<()> {
     Error::first(outcomes.into_iter().filter_map(Result::err).collect())
 }

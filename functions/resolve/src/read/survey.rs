@@ -182,7 +182,8 @@ impl Reader {
 
         let mut owned = BTreeMap::new();
         for ((key, _), answer) in deletes.iter().zip(answers) {
-            // Without the permission to ask, cdkd acts as if there were no CloudFormation.
+            // After an error that is not retryable, such as a missing permission, cdkd acts as if there were no
+            // CloudFormation.
             if let Ok(Some(resource)) = propagate_if_retryable(answer)? {
                 owned.insert(key.clone(), resource);
             }
@@ -265,7 +266,7 @@ async fn read_references(
 }
 
 /// Returns a retryable error as the outer error, so that the step is retried. Any other error stays in the inner
-/// result, for the core to report.
+/// result, where the caller ignores it or passes it to the core to report.
 fn propagate_if_retryable<T>(answer: Result<T>) -> Result<Result<T>> {
     match answer {
         Err(error) if error.kind() == Kind::Retryable => Err(error),

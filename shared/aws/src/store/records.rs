@@ -53,7 +53,8 @@ impl RecordTree {
         self.0.get("").map(|root| &root.record)
     }
 
-    /// Whether one of the records may not be what cdkd wrote last, or lists a nested stack that has no record.
+    /// Whether one of the records may not be what cdkd wrote last, or lists a nested stack that has no record. This is
+    /// unrelated to a *doubtful* resource, which may be gone.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.0
             .iter()
@@ -264,6 +265,8 @@ impl Records<'_> {
         if removed.is_empty() {
             return Ok(Vec::new());
         }
+
+        // `removed` has the addresses of all kinds of resources. The listing tells which were nested stacks.
         let nested = self.list_nested_keys(root).await?;
         let paths = nested.iter().filter_map(|key| StackPath::below(root, key));
         Ok(paths.filter(|path| removed.contains(&path.address())).collect())

@@ -108,6 +108,8 @@ impl<'d> Deploy<'d> {
     pub async fn apply(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
         let address = &step.address;
+
+        // Both facts come from the open calls, so they are noted before the recovery ends these calls.
         let continues_create = step.operation == Operation::Create && engine.has_open_call(address);
         let has_begun_early = self.has_early_call(address);
 
@@ -144,6 +146,8 @@ impl<'d> Deploy<'d> {
         // - `ReplacementDenied`: CloudFormation needed to replace the resource, and cdkd had not allowed that yet.
         // - `NotUpdatable`: AWS cannot make the change in place.
         // Any other failure ends the step.
+        //
+        // An error of `target` is not returned yet, because such a failure takes precedence over it.
         let target = self.target(step, resource).await;
         let mut replacement_was_denied = false;
         let mut refused_update = None;
@@ -284,8 +288,8 @@ impl<'d> Deploy<'d> {
             return Ok(end);
         }
 
-        // A *forced* step replaces its resource although no property asks for that. It replaces only the resource that
-        // the plan has seen. Otherwise a repeated invocation would replace the new resource too.
+        // A *forced* step replaces its resource because `--recreate` names it. It replaces only the resource that the
+        // plan has seen. Otherwise a repeated invocation would replace the new resource too.
         if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&state)) {
             return self.replace(step, target, &state).await;
         }
@@ -678,6 +682,7 @@ impl<'d> Deploy<'d> {
 
             // The state is fetched again, because other steps may have changed it during the read.
             let Some(mut state) = engine.resource(&logical_id) else { continue };
+            // A recorded attribute takes precedence over the value that was just read.
             values.extend(state.attributes());
             has_found_attribute |=
                 schema::attribute(state.type_name(), &Value::Object(values.clone()), &name).is_some();
@@ -699,7 +704,8 @@ fn must_wait_for_permissions(step: &Step, target: &Target<'_>) -> bool {
 /// Whether the error of an update means that only a replacement can make the change.
 fn calls_for_replacement(error: &Error, target: &Target<'_>, state: &ResourceState) -> bool {
     // AWS also says `NotUpdatable` if it does not like a patch. So the refusal leads to a replacement only if the
-    // schema agrees that the change may need one, or if cdkd has no schema of the type (requirement P32).
+    // schema agrees that the change may need one, or if cdkd has no schema of the type (requirement P32). Only tests
+    // switch the safeguard off.
     let is_replacement_plausible = !schema::is_in_table(target.type_name())
         || target.schema.may_replace(&target.comparable_properties(state), &target.desired)
         || !Safeguard::ReplaceAsPlanned.is_on();
@@ -707,6 +713,7 @@ fn calls_for_replacement(error: &Error, target: &Target<'_>, state: &ResourceSta
         return false;
     }
 
+    // If the template asks for no change, the resource is not replaced. `handle_failed_update` takes that case.
     !only_undoes_failed_update(state, target)
 }
 
@@ -747,8 +754,11 @@ fn only_undoes_failed_update(state: &ResourceState, target: &Target<'_>) -> bool
 
 /// Whether the `live` model shows any of the changes that a failed update has attempted.
 fn has_traces_of_failed_update(target: &Target<'_>, state: &ResourceState, live: &Value) -> bool {
-    let differences = compare(&target.schema, &deployed(state), None, live);
+    let earlier_drift_check = None;
+    let differences = compare(&target.schema, &deployed(state), earlier_drift_check, live);
 
+    // Each attempted property gets two tests. The first also finds a property or list item that only the failed update
+    // has set. The second finds any drift from the recorded value, as after a partial change.
     for (name, attempted) in state.attempted() {
         if let Some(live_value) = live.get(name)
             && has_attempted_value(live_value, attempted, &target.desired[name])

@@ -233,7 +233,8 @@ impl Engine<'_> {
     /// Brings a resource to the target with a single update.
     async fn update_once(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         // Other logical ids may share items of a list, such as the policies of a role. `merge_shared_items` then
-        // adjusts all three copies, so the properties that are sent can differ from the target.
+        // adjusts all three copies, so the properties that are sent can differ from the target. The patch leads from
+        // `state` to `sent`, and `after` goes on record.
         let mut sent = target.clone();
         let mut after = target.state_after(state);
         let mut state = state.clone();
@@ -285,7 +286,9 @@ impl Engine<'_> {
     ) -> Result<()> {
         self.drop_irreversible(target, state, live, patch);
         stack_plan::complete_patch(&target.schema, live, &target.body, patch);
+        // `Target::patch` has done this already, but `complete_patch` may have added operations since.
         target.drop_repeated_handler_secrets(state, patch);
+        // The remaining steps only adjust a patch that is sent, and must not fill an empty one.
         if patch.is_empty() {
             return Ok(());
         }
@@ -323,6 +326,7 @@ impl Engine<'_> {
 
         patch.retain(|operation| {
             let Some(name) = irreversible::lowered(target.type_name(), live, operation) else { return true };
+            // `was_deployed_before` is about the template: it is true in a rollback, or if the last deploy is repeated.
             let is_newly_requested = !target.was_deployed_before
                 && !schema::loosely_equal(&state.properties()[&name], &target.desired[&name]);
             if is_newly_requested {
@@ -349,6 +353,7 @@ impl Engine<'_> {
         }
 
         // If the handler returns another physical id, the clean-up deletes the old resource.
+        // That delete must not go through a CloudFormation stack, which then has the new resource.
         let mut old = state.clone();
         old.leave_stack();
         let delete_of_old = schedule_delete_of_old(target, &old);
@@ -356,7 +361,7 @@ impl Engine<'_> {
             return self.ask_handler(target, Some(state), after, vec![delete_of_old]).await;
         }
 
-        // The resource remains with CloudFormation, which asks the handler.
+        // The resource remains with CloudFormation, which asks the handler. The wait is the same as in `ask_handler`.
         if target.has_new_permissions {
             self.wait_for_permissions().await;
         }

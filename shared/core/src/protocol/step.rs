@@ -44,6 +44,9 @@ pub enum Next<M: Machine> {
 
 /// Something that a machine asks its caller to do, such as a request or a wait. Unless it names another
 /// stack, it is about the stack that the machine works on.
+///
+/// Each caller carries out only the effects of its own machines. Those on the lock and the journal are in
+/// `shared/aws/src/store/protocol.rs`, and those of a call to a provider, from `Append` on, in `lifecycle/calls.rs`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Reads the lock of a stack. The response is [`Reply::Lock`].
@@ -69,7 +72,7 @@ pub enum Effect {
     RemoveJournalObject { number: u64 },
     /// Removes the journal for good. The response is [`Reply::Done`].
     RemoveJournal,
-    /// Waits until a time. The response is [`Reply::Done`].
+    /// Waits until a time. Unlike `Pause`, the wait is never cut short. The response is [`Reply::Done`].
     Wait { until: Timestamp },
     /// Reads the records of the stack and of its nested stacks, and applies the changes of a journal to them.
     /// The response is [`Reply::Done`].
@@ -123,8 +126,8 @@ pub enum Effect {
     Number,
     /// Warns that AWS could not delete a resource. The response is [`Reply::Done`].
     Warn { address: ResourceAddress, identifier: PhysicalId, error: Error },
-    /// Waits until the service of this resource type may get a further call (requirement P7). The response is
-    /// [`Reply::Done`].
+    /// Waits until the service of this resource type may get a further call (requirement P7). This is unrelated to the
+    /// turn of a stack. The response is [`Reply::Done`].
     WaitForTurn { type_name: ResourceType },
 }
 

@@ -20,6 +20,7 @@ impl Plan {
     }
 }
 
+/// Returns `None` for a step that calls no provider, such as that of a nested stack.
 fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
     let state = step.before.as_ref();
     let type_name = &step.type_name;
@@ -43,7 +44,8 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
         Operation::Adopt | Operation::Note | Operation::Retain => return None,
     };
 
-    // cdkd deploys some resources in parts, such as a policy on several roles. The create of the first part stands for all.
+    // cdkd deploys some resources in parts, such as a policy on several roles. A step names only one provider, so the
+    // create of the first part stands for all calls, even in an update or a delete.
     if let Some(parts) = schema::expand(type_name, properties) {
         let part = parts.into_iter().next()?;
         let call = ProviderCall {
@@ -56,8 +58,9 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
         return Some(choose(Subject::Call(routing, call)));
     }
 
-    let last_resource = state.and_then(|state| identifiers(state).pop());
-    let identifier = last_resource.as_ref().map_or(PhysicalId::unknown(), |(_, identifier)| identifier);
+    // `identifiers` returns a list for the sake of resources with parts, which were handled above.
+    let type_and_identifier = state.and_then(|state| identifiers(state).pop());
+    let identifier = type_and_identifier.as_ref().map_or(PhysicalId::unknown(), |(_, identifier)| identifier);
 
     // `desired` has dynamic references as text, and `lift` parses them. It gets `None` in place of what a record would
     // say about these references, and so goes by the text alone.

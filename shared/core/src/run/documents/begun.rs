@@ -36,10 +36,11 @@ pub struct Begun {
     /// Whether an earlier run has left work that this one finishes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovers: bool,
-    /// Whether an earlier run has left moves that are not finished.
+    /// Whether an earlier run has left moves that are not finished. The moves of this run are then not rolled back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
-    /// Whether the history says that the deploy before this one has failed.
+    /// Whether the history says that the deploy before this one has failed. `prepare` clears that mark if the stack is
+    /// unchanged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failed_deploy: bool,
     /// Whether an earlier deploy has applied its changes, but ended while it watched alarms, and so did not publish them.
@@ -55,7 +56,7 @@ pub struct Begun {
     /// run, and may still use its new imports.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retained: BTreeSet<ResourceAddress>,
-    /// When the run had locked all of its stacks.
+    /// When the run had locked all of its stacks. The history entries of the run get this time.
     #[serde(default, skip_serializing_if = "is_default")]
     pub at: Timestamp,
     /// The expiry of the stack before `begin` extended it, if it did. The run is planned with this earlier expiry.

@@ -32,7 +32,8 @@ pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
 }
 
 /// Writes an inherited expiry into the section `deploy` of a record, and does nothing without that section. The app is
-/// written too, because an expiry applies only to the app that set it.
+/// written too, because an expiry applies only to the app that set it. `inherit` calls this for the record in memory,
+/// and `save-state` for the stored record when it makes the moves.
 pub fn set_inherited_expiry(record: &mut Record, config: &StackConfig, expires_at: Timestamp) {
     if let Some(deploy) = record.deploy() {
         record.set_deploy(&Deploy {
@@ -65,7 +66,9 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
         if !is_same_app || !is_meant_to_expire {
             return None;
         }
-        latest_source_expiry = latest_source_expiry.max(Some(deploy.expiry()?));
+        // A single permanent source is enough for the new stack to inherit no expiry.
+        let source_expiry = deploy.expiry()?;
+        latest_source_expiry = latest_source_expiry.max(Some(source_expiry));
     }
 
     // If the input sets an expiry too, the stack counts as an existing one, whose expiry can only be extended or
@@ -97,6 +100,7 @@ pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
             errors.push(Error::new(Code::CannotMove, message).hint(hint));
         }
 
+        // `existing` has the resources to import. One that is on record already belongs to the stack.
         for address in stack.existing.keys().filter(|address| stack.record.view(address).is_none()) {
             let message = format!(
                 "{key} cannot adopt the existing resource `{address}`, because the stack is set to expire, and the resource \

@@ -109,7 +109,8 @@ pub struct StackProgress {
 /// A finished stack keeps its summary. If the error names a stack, or the run has only one, the error says in which
 /// state that stack was left. Any other stack has failed if it was started, and otherwise counts as not started.
 pub fn abort_all(stacks: &[StackProgress], error: &Error) -> Vec<(StackSummary, Keep)> {
-    // Unlike `details()`, this includes the stack in the location of the error.
+    // An error names its stack either in its details or in its location in a template. `cause()` merges the location
+    // into the details, which `details()` does not.
     let details = &error.cause()["details"];
     let is_named_in_error = |key: &RecordKey| {
         details["stack"] == key.stack.as_str()
@@ -169,13 +170,9 @@ pub fn close_unfinished(
 ) -> ClosedStack {
     let begun_to_restore = if unfinished_state == Some(UnfinishedState::RolledBack) { begun } else { None };
 
-    // Three kinds of resources survive a rollback: a resource in an unfinished move, a pending delete, and a resource
-    // that has got the policy `Retain` in this run. For example, a new, retained database stays in the imported VPC. If
-    // there is any such resource, the new imports stay on record.
-    let has_no_surviving_resources = !records.record.has_unfinished_moves()
-        && records.record.pending_resources().next().is_none()
-        && begun
-            .is_some_and(|begun| addresses_with_retain_policy(&records.record).is_subset(&begun.retained));
+    // A resource that survives the rollback may use the new imports, so they stay on record. For example, a new,
+    // retained database stays in the imported VPC.
+    let keeps_new_imports = begun.is_none_or(|begun| has_surviving_resources(&records.record, begun));
 
     let mut has_restored_exports = false;
     for (path, record) in records.all_records_mut() {
@@ -184,7 +181,7 @@ pub fn close_unfinished(
         let Some(begun) = begun_to_restore else { continue };
         let restored_exports = export_state::republish_except(record, begun.withdrawn(path));
         has_restored_exports |= !restored_exports.is_empty();
-        if has_no_surviving_resources && let Some(earlier_reads) = begun.reads.get(path) {
+        if !keeps_new_imports && let Some(earlier_reads) = begun.reads.get(path) {
             record_imports(record, earlier_reads, Save::RolledBack);
         }
     }
@@ -197,6 +194,14 @@ pub fn close_unfinished(
     }
     update_deploy_status(root, unfinished_state);
     ClosedStack { has_restored_exports, gone: is_nothing_left(root, open) }
+}
+
+/// Whether the record has one of the three kinds of resources that survive a rollback: a resource in an unfinished
+/// move, a pending delete, or a resource that has got the policy `Retain` in this run.
+fn has_surviving_resources(record: &Record, begun: &Begun) -> bool {
+    record.has_unfinished_moves()
+        || record.pending_resources().next().is_some()
+        || !addresses_with_retain_policy(record).is_subset(&begun.retained)
 }
 
 /// Marks a stack as deployed if only its deletes are pending. After a rollback, it clears `attempt`, the IAM role that

@@ -66,7 +66,9 @@ impl Planned {
             self.plan.reuse(&address, state);
         }
         for (address, state) in &facts.retained.left_behind {
-            self.plan.leave_behind(address, state, facts.retained.unused.get(address));
+            // A failed deploy may have created the empty resource already.
+            let empty_successor = facts.retained.unused.get(address);
+            self.plan.leave_behind(address, state, empty_successor);
         }
         self
     }
@@ -92,7 +94,9 @@ impl Planned {
 
         let coordination = &mut self.plan.coordination;
         coordination.exports_kept_until_clean_up = prepared.held;
+        // An earlier stack may just have changed IAM permissions, which take time to spread.
         coordination.follows_permissions = prepared.follows_permissions;
+        // The deletes may have to wait for the stacks that read from this one or depend on it.
         coordination.awaits_dependents = prepared.awaits_dependents;
         // The *offers* are the values that later stacks want from this one for their early creates.
         coordination.offers = prepared.offers;
