@@ -100,6 +100,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             error.as_ref().map(CaughtError::to_error),
             is_needed_by_later_stack,
         )),
+        // After an alarm, the rollback has two phases. `restore` carries out only the first, because the other stacks
+        // have to restore too before `undo` deletes anything.
         Action::Restore => Job::FinishRollback(RollbackExtent::Restore),
         Action::Undo if is_needed_by_later_stack => Job::FinishRollback(RollbackExtent::WithoutDeletes),
         Action::Undo => Job::FinishRollback(RollbackExtent::Whole),

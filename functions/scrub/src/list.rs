@@ -72,6 +72,7 @@ async fn list_stored_objects(invocation: &Invocation) -> Result<Inventory> {
     let bucket = &settings.state_bucket;
     let prefix = &settings.prefix;
     let mut inventory = Inventory::default();
+    // The empty folder stands for the records and locks, whose keys begin with the prefix itself.
     for top_folder in ["", "cdkd-templates/", "cdkd-journal/", "cdkd-drift/"] {
         let folder = format!("{top_folder}{prefix}/");
         let add_to_inventory = |object: StoredObject| inventory.add(object, prefix, &settings.region);
@@ -86,6 +87,7 @@ async fn list_stored_objects(invocation: &Invocation) -> Result<Inventory> {
             size: object.size,
             modified: object.modified,
             current: true,
+            // `known` means that an earlier scrub has found the object clean. The inventory works that out later.
             known: false,
         };
         inventory.add(object, prefix, &settings.region);
@@ -103,6 +105,7 @@ async fn read_clean_stacks(
     for region in regions {
         let object_key = clean::object_key(&settings.prefix, &region);
         let found = invocation.aws.store.get(&settings.state_bucket, &object_key).await?;
+        // Without a document that can be used, no stack counts as clean, so all are examined.
         let stacks = found.and_then(|object| CleanStacks::parse(&object.body, &region));
         clean_by_region.insert(region, stacks.unwrap_or_default());
     }

@@ -47,7 +47,8 @@ enum Lost {
 /// `dot`, `mermaid` and `html`. Instead of a response that is too large, returns its place in the runs bucket
 /// as `{answer, bucket}`.
 ///
-/// Returns `{lost: [{stack, region, problem}]}` for `{"action": "lost"}`.
+/// Returns `{lost: [{stack, region, problem}]}` for `{"action": "lost"}`. It lists the stacks whose state record
+/// somebody has deleted, damaged or replaced.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     // Only a state machine sends a run.
     if payload.get("run").is_some() {

@@ -1,9 +1,9 @@
 //! Plans all stacks of a run before any of them is deployed, for the actions `check` and `prepare` and for dry runs.
 //! Each stack is planned as if the stacks before it were already deployed. A later stack's plan can affect an earlier
-//! one, so the whole pass repeats until the plans agree. Start with [`deploy`].
+//! one, so the whole *round* repeats until the plans agree. Start with [`deploy`].
 //!
-//! For example, stack A writes an SSM parameter, and stack B looks it up. The first pass plans B with the old value.
-//! `PlanFeedback` takes the new value from the plan of A, and the second pass plans B with it.
+//! For example, stack A writes an SSM parameter, and stack B looks it up. The first round plans B with the old value.
+//! `PlanFeedback` takes the new value from the plan of A, and the second round plans B with it.
 //!
 //! An `UnplannedStack` has everything from which a stack's plan is made. A *leftover* is an old resource that an
 //! earlier run failed to delete.
@@ -130,6 +130,7 @@ async fn plan_stacks<'c>(
     mark_held_by_leftovers(&mut stacks);
     let paths_by_stack = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
 
+    // No stack is planned yet. `planner` adds the values of each stack to `planned_stacks` when it gets the plan.
     let planned_stacks = planned_stacks(&stacks)?;
     let retired = Box::pin(find_retired_exports(reader, view, task, &planned_stacks, &mut stacks)).await?;
 
@@ -147,6 +148,7 @@ async fn plan_stacks<'c>(
             }
             Err(error) => Err(error),
         };
+        // An error does not end the loop. The planner decides what it means for the run.
         planner.add(stack, outcome);
     }
 

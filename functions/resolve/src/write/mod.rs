@@ -44,6 +44,7 @@ impl Writer {
     }
 
     /// Writes all that `prepare` has decided about a deploy, and returns the run with the digests of its new documents.
+    /// The only change to `preparation` is that `prepared.locks` is filled in.
     pub async fn write_preparation(
         &self,
         run: &Run,
@@ -54,7 +55,7 @@ impl Writer {
         let Preparation { prepared, unchanged, summary, entries_of_moves, failures_to_clear, .. } =
             preparation;
 
-        // Update the histories: add an entry for each stack with moves, and clear the marks of failed deploys.
+        // Each stack with moves gets an entry in its history. An unchanged stack loses the mark of its failed deploy.
         let entry_writes = each(entries_of_moves, |moved| {
             state.revisions(&moved.stack).write_entry(&moved.key, &moved.entry)
         });
@@ -109,9 +110,9 @@ impl Writer {
         stack: &StackRef,
         document: PlanDocument,
     ) -> Result<Resolved> {
-        // `write_or_merge` calls this closure if it finds a stored plan. The `false` says that the closure has not changed
-        // that plan, so that it need not be written again.
-        let keep_earlier = |earlier: PlanDocument, _| (earlier, false);
+        // `write_or_merge` calls this closure if it finds a stored plan.
+        let must_be_written = false;
+        let keep_earlier = |earlier: PlanDocument, _| (earlier, must_be_written);
         let (document, stack) = self
             .invocation
             .runs

@@ -5,7 +5,14 @@
 //! and decides which objects can be deleted.
 //!
 //! The folder of the log has two more kinds of objects. A *completion marker* says that a run has succeeded in all of its stacks. A
-//! *confirmation* is the summary of a deploy that had nothing to change.
+//! *confirmation* is the summary of a deploy that had nothing to change. Below `cdkd-templates/{prefix}/`, the keys
+//! have these forms, with the time in milliseconds:
+//!
+//! ```text
+//! _log/{time}~{kind}~{owner}~{run}.json                    a summary
+//! _log/complete/{time}~{run}.json                          a completion marker
+//! _log/unchanged/{time}~{digest of stacks}~{run}.json      a confirmation
+//! ```
 //!
 //! One listing returns the log and the histories. A run of an earlier version of cdkd has no summary, and is only in
 //! the histories. Only a summary names the *owner* of a run (its app), so such a run is *ownerless*.
@@ -316,10 +323,10 @@ impl Log {
         let targets = RollbackTargets::find(&self.runs, &is_deployed);
         let histories = self.obsolete_histories(&is_deployed, &targets, now);
 
-        let mut summaries = self.obsolete_summaries(&targets, &self.horizons(&is_deployed), now);
-        summaries.extend(self.obsolete_completion_markers(now));
-        summaries.extend(self.needless_confirmations());
-        Obsolete { histories, log_object_keys: summaries }
+        let mut log_object_keys = self.obsolete_summaries(&targets, &self.horizons(&is_deployed), now);
+        log_object_keys.extend(self.obsolete_completion_markers(now));
+        log_object_keys.extend(self.needless_confirmations());
+        Obsolete { histories, log_object_keys }
     }
 
     /// Returns the destroyed stacks whose whole history can be deleted. The last entry decides for the history.
@@ -351,6 +358,7 @@ impl Log {
             return true;
         }
 
+        // An entry whose run is not in `runs` belongs to no target of a rollback.
         let Some(run) = self.run_of(entry) else { return false };
         if targets.contains(run) {
             return true;
@@ -406,6 +414,7 @@ type RunsByTimeAndName = BTreeMap<(Timestamp, String), LoggedRun>;
 /// Notes in each run which stacks it has changed according to the histories. A run without a summary is added to `runs`.
 fn add_changed_stacks(runs: &mut RunsByTimeAndName, histories: &Histories, prefix: &str) {
     for (stack, history) in histories {
+        // `Follow` marks a stack that was redeployed only to get new imported values, which counts as no change.
         for entry in history.entries.iter().filter(|entry| entry.occasion != RunKind::Follow) {
             let time_and_name = (entry.time(), entry.run.clone());
             let run =

@@ -142,6 +142,7 @@ fn dependencies_without_values(
     let producers_of_used_values: BTreeSet<RecordKey> =
         value_uses.iter().map(|value_use| root_stack_of(&value_use.key.producer)).collect();
 
+    // `direct_producers` omits a declared dependency that also follows from other ones, so both sets are needed.
     let declared_dependencies = deployment.stack.stack.inputs.config.depends_on.intersection(upstream_stacks);
     let dependencies = declared_dependencies.chain(direct_producers);
     dependencies.filter(|dependency| !producers_of_used_values.contains(*dependency)).cloned().collect()
@@ -197,6 +198,8 @@ fn early_start(
         return Ok(None);
     }
 
+    // `sources` and `exports` cover all values of the templates, not only those of the early creates, because each
+    // round first plans the whole stack (see `EarlyStart::pending_stacks`).
     let reads = stack.reads();
     let mut exports = BTreeSet::new();
     let mut sources = BTreeSet::new();
@@ -273,6 +276,7 @@ fn is_ref_to_resource(value: &Value, template: &Template) -> bool {
 /// A value of another stack, with the places that use it.
 struct UpstreamValueUse<'r> {
     key: OutputKey,
+    /// Whether the value is read with `Fn::ImportValue`. `key` then has the name of the export, and not of the output.
     is_export: bool,
     locations: &'r [TemplateLocation],
 }

@@ -142,9 +142,8 @@ impl EarlyStart {
         planned.parts.retain(|path, _| path.is_empty());
         for part in planned.parts.values_mut() {
             part.difference = Difference::default();
-            // A record normally lists only the dependencies that no import shows, which `order_only_dependencies` selects. But some
-            // imports are not recorded yet, and if the run dies, a destroy still has to know the order of the stacks.
-            // Given no imports, `order_only_dependencies` returns all dependencies.
+            // The record gets all dependencies of the stack, so that a destroy knows the order if the run dies.
+            // Normally it lists only those that no import shows, but some imports are not recorded yet.
             let no_imports = Imported::default();
             part.reads.depends_on = no_imports.order_only_dependencies(&stack.stack.inputs.config.depends_on);
         }

@@ -132,6 +132,7 @@ impl Move {
             return Ok(());
         }
 
+        // A resource without a step is unchanged.
         let Some(step) = plan.applies.iter().find(|step| step.id == self.to.address()) else {
             return Ok(());
         };
@@ -260,6 +261,7 @@ impl MovingStack {
         for (path, opened) in tree.stacks() {
             pinned.extend(excluded_from_moves(path, &opened.template));
         }
+        // The deployed templates count too, because a resource at an old id is no longer in the new ones.
         for (path, template) in &stack.deployed.templates {
             pinned.extend(excluded_from_moves(path, template));
         }
@@ -393,6 +395,8 @@ impl Mover {
 
     /// Makes the moves with which a rollback returns resources to their earlier locations.
     fn move_back(&mut self) {
+        // The list has `None` for a stack that is not rolled back, so the positions that `moves_back` returns also
+        // apply to `self.stacks`.
         let stacks: Vec<_> = self.stacks.iter().map(MovingStack::in_rollback).collect();
         let mut moves = Vec::new();
         let mut errors = Vec::new();
@@ -577,6 +581,7 @@ impl Mover {
         to: &ResourceLocation,
     ) {
         let region = &source.key.region;
+        // Only a stack of the run can take the resource. Otherwise the move stays unfinished.
         let Some(target) = self.stack_in_run(region, to) else { return };
 
         // A departed resource needs no move if it has arrived, or if its old stack wants it back.
@@ -662,6 +667,7 @@ impl Mover {
             }
         }
 
+        // `in_transit` carries the states of the departed resources from the old records to the new ones.
         let in_transit: Vec<_> = self
             .stacks
             .iter()

@@ -16,7 +16,8 @@ use crate::references::edges::Extract;
 use crate::run::StackReason;
 use crate::run::selection::pruning::Pruning;
 
-/// Returns the deployed stacks that belong to an app, and that its assembly does not have.
+/// Returns the deployed stacks that seem to belong to an app, and that its assembly does not have. `add_pruned` needs
+/// their full records to decide about them.
 pub(super) fn candidates(app: &str, selection: &Selection, references: &[Extract<'_>]) -> Vec<RecordKey> {
     // No stack has joined the run yet, and the candidates are the same with and without `--prune`.
     let move_sources = BTreeSet::new();
@@ -47,10 +48,12 @@ impl RunStacks {
         let mut pruned = Vec::new();
         let mut renamed = Vec::new();
         for key in pruning.candidates(&deployed.references) {
+            // A candidate is left alone if it has no record, or if its record shows that it belongs to another app.
             let Some(record) = deployed.records.get(key) else { continue };
             let Some(decision) = pruning.decide(key, record) else { continue };
             notices.push(decision.notice);
 
+            // If the stack joins the run, `after` has the stacks that have to be deployed before it.
             let Some((reason, after)) = decision.joins else { continue };
             let stack = LeavingStack { key: key.clone(), record: record.clone(), after };
             // The only other reason is `MoveSource`.

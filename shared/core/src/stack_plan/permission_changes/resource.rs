@@ -197,7 +197,7 @@ impl<'v> Models<'v> {
         holders
     }
 
-    /// Returns the items that a property loses.
+    /// Returns the items that a property loses. A value that is no list counts as a single item.
     fn removed(&self, property: &str) -> Vec<&'v Value> {
         only_in(&self.before[property], &self.after[property])
     }
@@ -211,11 +211,13 @@ impl<'v> Models<'v> {
     pub fn widened_statements(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
         let old_holders = self.holders(self.before);
         let new_holders = self.holders(self.after);
+        // A holder that the plan deletes cannot lose a `Deny`. A *surviving* holder is any other old holder, even one
+        // that the plan replaces, or that no longer holds this policy.
         let mut surviving_holders = old_holders.clone();
         surviving_holders.retain(|holder| !holder.is_among(&others.deleted));
 
         let protects_nothing = self.protects_nothing_afterwards(&old_holders, &surviving_holders);
-        let has_successors = all_have_successors(&surviving_holders, &new_holders, others);
+        let are_holders_replaced = all_have_successors(&surviving_holders, &new_holders, others);
 
         let mut widenings = Vec::new();
         for property in property_names_of_either(self.before, self.after) {
@@ -231,7 +233,7 @@ impl<'v> Models<'v> {
             for deny in old_policy.statements.iter().filter(|statement| denies(statement)) {
                 // A `Deny` is not lost if it passes on to a replacement. For example, a bucket is replaced, and its
                 // policy has the same `Deny` with the ARN of the new bucket, which is not known yet.
-                let is_passed_on = has_successors && new_policy.repeats_for_new_resources(deny);
+                let is_passed_on = are_holders_replaced && new_policy.repeats_for_new_resources(deny);
                 if protects_nothing || is_passed_on {
                     continue;
                 }
@@ -267,7 +269,8 @@ impl<'v> Models<'v> {
         self.added(property).into_iter().any(|added| is_unreadable_policy(property, added))
     }
 
-    /// Compares the managed policies and the permissions boundary of an identity.
+    /// Compares the managed policies and the permissions boundary of an identity. `denying_ids` has the physical ids of
+    /// the resources with a `Deny` statement, and the names of the groups that hold such a policy.
     fn widened_identity(&self, denying_ids: &BTreeSet<String>) -> Vec<Widening<'v>> {
         let mut widenings = Vec::new();
 
@@ -283,6 +286,7 @@ impl<'v> Models<'v> {
             widenings.extend(self.detached_denials("Groups", denying_ids));
         }
 
+        // A boundary that changes counts as removed too, because the new one may allow more.
         for boundary in self.removed("PermissionsBoundary") {
             widenings.push(Widening::new(PermissionChange::Unbind, boundary));
         }
