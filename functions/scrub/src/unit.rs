@@ -108,6 +108,7 @@ impl<'s> UnitSearch<'s> {
         }
 
         self.progress.examined.warnings.extend(knowledge.warnings());
+        // `bodies` has the recent objects, and the informative ones of the backlog.
         let findings = self.search_and_remove(bodies, &mut knowledge).await?;
         self.progress.examined.warnings.extend(findings.warning(&self.unit.owner));
 
@@ -166,6 +167,7 @@ impl<'s> UnitSearch<'s> {
     async fn add_producers(&mut self) -> Result<()> {
         let documents = &self.examiner.documents;
 
+        // `reads` is that list. Restored progress may have it already.
         self.progress.examined.reads.clear();
         for producer in &self.mentions.producers {
             if documents.stack_may_exist(producer).await {
@@ -207,6 +209,7 @@ impl<'s> UnitSearch<'s> {
             }
 
             self.progress.read += slice.len();
+            // Nothing was read for this slice, so a later invocation can repeat it at no cost.
             if not_known.is_empty() {
                 continue;
             }

@@ -26,6 +26,7 @@ pub(super) struct Findings {
     pub shown: Vec<StackView>,
     /// The warnings about the run as a whole.
     pub warnings: Vec<String>,
+    /// The notices from planning. The report adds them to those in `run.json`.
     pub notices: Vec<String>,
     /// The reasons for which a real deploy would be refused. Those of a destroy are in its `DestroyOutlook` instead.
     pub refusals: Vec<Cause>,
@@ -70,7 +71,9 @@ impl Findings {
         };
 
         let text = if let Some(outlook) = &destroy {
-            render::plan::text(&shown) + &outlook.text(&[&config.warnings[..], &plan_notices].concat())
+            // `text` prints all of these as warnings, and adds the `destroy_warnings` itself.
+            let remarks = [&config.warnings[..], &plan_notices].concat();
+            render::plan::text(&shown) + &outlook.text(&remarks)
         } else {
             let remarks = render::plan::Remarks {
                 notices: &notices,

@@ -70,7 +70,7 @@ pub(crate) struct BeginResponse {
     /// Whether an earlier run has left calls without an outcome, or unfinished resources, in any of the stacks.
     recover: bool,
     /// Whether the run needs the step `prepare` even if it has only one stack. That step plans all stacks before the
-    /// first one changes.
+    /// first one changes. Despite the name, the review function is only one of the reasons for it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     reviews: bool,
     /// The seconds after which the state machine invokes `begin` again, because the run has to wait for others. No
@@ -79,7 +79,8 @@ pub(crate) struct BeginResponse {
     /// Whether the turn of the run has come, and it has to select its stacks again before it locks them.
     #[serde(rename = "selectsAgain", skip_serializing_if = "std::ops::Not::not")]
     selects_again: bool,
-    /// How many stacks can be worked on at once, if the account's Lambda concurrency quota limits that.
+    /// How many stacks can be worked on at once, if the account's Lambda concurrency quota limits that. Only
+    /// `begin` itself fills this in, after `lock_stacks` has returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<u64>,
 }
@@ -162,7 +163,7 @@ async fn begin_deploy(
     let clean_up_order = imports.with_edges(move_dependencies).with_edges(indirect_dependencies);
 
     let recover = locked.iter().any(|stack| stack.recover);
-    let reviews = task.needs_preparing() || locked.iter().any(LockedStack::concerns_other_stacks);
+    let needs_preparing = task.needs_preparing() || locked.iter().any(LockedStack::concerns_other_stacks);
 
     // `publish-assets` may have written documents about some of the stacks. The response has to pass their digests on.
     let mut earlier_documents: BTreeMap<RecordKey, _> =
@@ -182,7 +183,7 @@ async fn begin_deploy(
         stacks,
         levels: None,
         recover,
-        reviews,
+        reviews: needs_preparing,
         wait: 0,
         selects_again: false,
         capacity: None,
@@ -326,18 +327,18 @@ async fn lock_and_load_all(
 
     let mut locked = Vec::new();
     let mut earlier_invocation_error = None;
-    let mut first_error = None;
+    let mut first_other_error = None;
     for loaded in loads {
         match loaded {
             Ok(stack) => locked.push(stack),
             Err(error) if error.code() == Code::EarlierInvocationAlive => {
                 earlier_invocation_error = earlier_invocation_error.or(Some(error));
             }
-            Err(error) => first_error = first_error.or(Some(error)),
+            Err(error) => first_other_error = first_other_error.or(Some(error)),
         }
     }
 
-    if let Some(error) = first_error {
+    if let Some(error) = first_other_error {
         // The run gives up all locks. `load_stack` has written the changes in the journals of the loaded stacks to
         // their records, so these journals are removed. A journal stays if its stack still needs recovery.
         let with_obsolete_journal: Vec<&LockedStack> =
@@ -410,6 +411,7 @@ async fn load_stack(
                 ..Begun::new(&run.execution, &records, &session.stack_id)
             };
 
+            // With this digest, later steps of a deploy can fetch the revision while they are still reading the record.
             let revision = if run.operation == RunOperation::Deploy { records.revision() } else { None };
             let stack = StackRef { nonce: Some(session.nonce.clone()), revision, ..StackRef::from(key) };
             let stack = invocation.runs.documents(run).write_of(&stack, &begun).await?;

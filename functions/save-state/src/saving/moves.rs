@@ -1,5 +1,6 @@
 //! The actions `move` and `moveBack`. A *move* gives a resource another logical id or stack by changing only the state
 //! records. `move` runs before any stack is deployed, and `moveBack` undoes it if an alarm rolls the deploy back.
+//! A destroy uses `move` too, to return the resources of an unfinished move to their old stack.
 //!
 //! A move between stacks has two halves. For example, `Queue` moves from stack `A` to `B`. The *departure* turns it
 //! into a pending delete of `A`, marked so that it is never deleted. The *arrival* then adds it to the record of `B`.
@@ -156,6 +157,7 @@ async fn save_arrivals(
     // A new stack inherits the expiry date of the stacks whose resources move into it.
     if let Some(expires_at) = prepared.for_stack(&session.key).inherited_expiry {
         let config = session.invocation.runs.documents(&session.run).read::<RunConfig>().await?;
+        // The expiry goes into the section `deploy`, so that section cannot wait until `save` adds it.
         note_first_deploy(&mut records, &session.stack_id);
         set_inherited_expiry(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
     }

@@ -64,6 +64,7 @@ pub struct CloudFormation {
 
 impl CloudFormation {
     /// Returns the exports of this account in a region, except the exports of the stacks named in `excluded_stacks`.
+    /// The caller excludes cdkd's proxy stacks, which only mirror the exports in its own records.
     ///
     /// Fails only if the request may succeed later. A refusal is returned as `Lookup::Refused`.
     pub(crate) async fn exports(&self, region: &Region, excluded_stacks: &[&str]) -> Result<Lookup<Exports>> {
@@ -116,7 +117,7 @@ fn export_values(exports: Vec<Export>, excluded_stacks: &[&str]) -> Exports {
     values
 }
 
-/// Returns the name in the ARN of a stack.
+/// Returns the name in the ARN of a stack, which ends with `:stack/{name}/{id}`.
 pub fn stack_name(stack_id: &str) -> &str {
     stack_id.split('/').nth(1).unwrap_or_default()
 }

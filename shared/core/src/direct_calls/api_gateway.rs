@@ -101,6 +101,7 @@ impl MarkedType {
         let marked_description = format!("{description} {MARK}={}", calls.task.mark).trim_start().to_owned();
         input[self.description_field] = json!(marked_description);
 
+        // The first closure begins the create, and returns the id. The second says whether the create has ended.
         calls.begin_and_wait(
             BUSY_TIMEOUT,
             |calls| self.find_or_create(calls, properties, input, &marked_description),
@@ -159,6 +160,7 @@ pub(super) fn list(calls: &mut Calls<'_>, action: Action, mut input: Value) -> O
         input["limit"] = json!(500);
         ("items", "position")
     } else {
+        // Version 2 takes the page size as a string.
         input["MaxResults"] = json!("500");
         ("Items", "NextToken")
     };

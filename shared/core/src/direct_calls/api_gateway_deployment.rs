@@ -21,6 +21,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
+/// `EVERYDAY_UPDATES` lists this type with `move_stage`.
 pub(super) const STAGE: &str = "AWS::ApiGateway::Stage";
 
 /// A deployment has no tags, so a repeated create finds it by a token in its description.
@@ -57,7 +58,8 @@ fn delete(calls: &mut Calls<'_>, identifier: &str) -> OrStop<()> {
 /// Points a stage at another deployment. If more than its `DeploymentId` changes, the update goes to Cloud Control.
 /// Returns the attributes that have changed, which are none.
 pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
-    change.must_only_change(STAGE, "StageName", &["DeploymentId"])?;
+    let name_property = "StageName";
+    change.must_only_change(STAGE, name_property, &["DeploymentId"])?;
     let deployment = text(change.desired, "DeploymentId");
     // A canary has a deployment of its own, which CloudFormation's handler may change too.
     if deployment.is_empty() || change.desired.get("CanarySetting").is_some() {
@@ -75,6 +77,7 @@ pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<M
 }
 
 /// API Gateway uses the same code for a missing stage and for a missing deployment. Only the message differs.
+/// `NOT_FOUND` says that the updated resource is gone, so it must not be reported for a missing deployment.
 fn is_stage_missing(refusal: &Refusal) -> bool {
     GONE.contains(&refusal.code.as_str()) && !refusal.message.to_lowercase().contains("deployment")
 }

@@ -23,10 +23,12 @@ impl Engine<'_> {
         for address in addresses {
             let Some(mut state) = self.resource(&address) else { continue };
 
+            // JSON keys that were hidden as possible secrets get their plain text back first.
             self.reveal_attribute_keys(&mut state).await?;
 
             let recorded = Node::literal(&state.attributes().into());
             let concealed = self.host.conceal_attributes(&state, &recorded).await?;
+            // `concealed` is `None` if the secrets cannot be read. The values then stay as they are.
             let changes = with_concealed_attributes(
                 &self.record(),
                 &address,
@@ -37,7 +39,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Repairs the attributes that were masked by coincidence, before any step uses one.
+    /// Repairs the attributes that were masked by coincidence, before any step uses one. Those that AWS can tell are
+    /// read again. The response of a custom resource cannot be read again, so the plan has reconstructed it.
     pub(super) async fn repair_masked_attributes(&self, plan: &Plan) -> Result<()> {
         let ids: Vec<ResourceAddress> = self.record().addresses().cloned().collect();
         for id in ids {
@@ -56,6 +59,7 @@ impl Engine<'_> {
             return Ok(());
         }
         let Some(mut state) = self.resource(address) else { return Ok(()) };
+        // A resource that is gone from AWS has nothing to read, and keeps its masks.
         let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(()) };
 
         let mut attributes = state.attributes();
@@ -71,7 +75,8 @@ impl Engine<'_> {
         self.change_record(vec![put(address, state)]).await.map(drop)
     }
 
-    /// Records the attributes of a custom resource as the plan has reconstructed them.
+    /// Records the attributes of a custom resource as the plan has reconstructed them. It does nothing if the
+    /// handler has given another response since, or if the secrets in the attributes cannot be read.
     async fn restore_response(&self, address: &ResourceAddress, response: &RestoredResponse) -> Result<()> {
         let Some(mut state) = self.resource(address) else { return Ok(()) };
         let Some(restored) = response.attributes_of(&state) else { return Ok(()) };

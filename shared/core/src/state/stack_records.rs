@@ -200,6 +200,7 @@ impl StackRecords {
         let rewrite_all = false;
         let mut writes = if has_nested { self.writes(rewrite_all) } else { Vec::new() };
 
+        // The root has a record to delete if it is stored already, or if one of the `writes` is about to store it.
         let is_root_written = writes.iter().any(|write| write.path.is_root());
         if self.stored.contains_key(&StackPath::ROOT) || is_root_written {
             writes.push(Write { path: StackPath::ROOT, record: None });
@@ -216,7 +217,8 @@ impl StackRecords {
         };
         self.stored.insert(path.to_owned(), record.clone());
         if path.is_root() {
-            // The write has added the region, if it was missing, and its time.
+            // The working copy has the resources of the whole tree, so the written record cannot replace it. It only
+            // takes what the write has added: the region, if it was missing, and the time.
             self.record.add_missing_region(&self.root);
             if let Some(at) = record.written_at() {
                 self.record.touch(at);

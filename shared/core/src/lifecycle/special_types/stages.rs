@@ -82,7 +82,8 @@ impl Engine<'_> {
         let Some(served_deployment_id) = self.served_deployment(new_deployment).await? else { return Ok(()) };
 
         let mut states = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
-        // The stage may serve a deployment of this stack, the predecessor. Its found value is then passed on.
+        // The stage may serve a deployment of this stack, the predecessor. Its found value is then passed on. If it
+        // has none, nothing is stored, because only a deployment from outside of this stack counts as found.
         let predecessor = states.find(|state| {
             served_stage(state) == served_stage(new_deployment)
                 && self.deployment_id(state) == served_deployment_id
@@ -146,6 +147,7 @@ impl Engine<'_> {
         let api_id = leaving.properties()["RestApiId"].as_str().unwrap_or_default();
 
         for id in deployment_ids.into_iter().filter(|id| *id != self.deployment_id(leaving)) {
+            // Cloud Control identifies a deployment as `DeploymentId|RestApiId`.
             let identifier = format!("{}|{api_id}", id.as_str().unwrap_or_default());
             if self.read(leaving, leaving.type_name(), PhysicalId::borrowed(&identifier)).await?.is_some() {
                 return Ok(Some(id));
@@ -226,6 +228,7 @@ impl Engine<'_> {
         if self.served_deployment(leaving).await? != Some(self.deployment_id(leaving)) {
             return Ok(End::Done);
         }
+        // Without a successor, there is nothing to point the stage at, so it is left as it is.
         let Some(successor_id) = self.next_deployment(leaving, returning).await? else {
             return Ok(End::Done);
         };

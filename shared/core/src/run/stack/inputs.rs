@@ -56,6 +56,7 @@ impl StackInputs {
     /// Whether a parameter may get its previous value from the record, so that the caller has to read the record for
     /// `bind`.
     pub fn needs_record(&self) -> bool {
+        // `run` has the values from the input of the run, and `manifest` those from the manifest of the assembly.
         let given = &self.config.parameters;
         self.template.parameters.iter().any(|(name, parameter)| {
             // A parameter that `is_fetched` has a type of the form `AWS::SSM::Parameter::Value<…>`.
@@ -156,7 +157,7 @@ impl BoundStack {
             assets: &self.inputs.config.templates.assets,
             lookups: &self.lookups,
         };
-        // `whole_with_unknown_imports` opens the tree without the values that it reads from other stacks.
+        // The values that the templates read from other stacks are not passed in here, and so stay unknown.
         StackTree::whole_with_unknown_imports(root, stack_id)
     }
 

@@ -37,7 +37,8 @@ impl UnchangedStacks {
     /// Takes the unchanged stacks out of the order of the run. Returns, for each changed stack that needs an unchanged one,
     /// the changed stacks that it has to wait for: those that it needs directly or through unchanged ones.
     ///
-    /// For example, if `Api` needs the unchanged `Data`, which needs `Network`, then `Api` waits for `Network`.
+    /// For example, if `Api` needs the unchanged `Data`, which needs `Network`, then `Api` waits for `Network`. The
+    /// stacks to wait for are given by their ids, such as `Network/eu-west-1`.
     pub fn needs_past_unchanged_stacks(
         &self,
         levels: &[Vec<StackOfLevel>],
@@ -98,9 +99,10 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
         return Ok(None);
     }
 
-    let counts = Some(plan.counts_after(&records.record, &[]));
+    let no_done_steps = &[];
+    let counts = Some(plan.counts_after(&records.record, no_done_steps));
     let report = StackReport {
-        warnings: warnings(plan, &stack.stack, &evaluation, &records.record, &[]),
+        warnings: warnings(plan, &stack.stack, &evaluation, &records.record, no_done_steps),
         outputs: Some(records.record.outputs_of_template()),
         ..StackReport::default()
     };

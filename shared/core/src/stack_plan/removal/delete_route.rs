@@ -28,7 +28,8 @@ impl DeleteWithTemplate {
         let properties = state.properties();
 
         // Some resources can only be deleted by the resource handler, such as a Neptune cluster that is part of a global cluster.
-        // The handler takes a final snapshot unless a template says otherwise.
+        // The handler takes a final snapshot unless a template says otherwise. So only a delete without a snapshot
+        // needs the template for that.
         let needs_handler =
             facts.delete.deleted_by_handler_with.is_some_and(|name| has_text(properties, name));
         if needs_handler && !takes_snapshot {
@@ -55,8 +56,9 @@ impl DeleteWithTemplate {
 
     /// Decides again after Cloud Control has refused a delete with `message`.
     ///
-    /// The deployment of an API needs its template only while it still serves the stage that it has created. That is rare,
-    /// because a later deployment usually serves the stage, so Cloud Control is tried first.
+    /// The deployment of an API needs its template only while it still serves the stage that it has created. That is
+    /// rare, because a later deployment usually serves the stage, so Cloud Control is tried first. API Gateway then
+    /// refuses with a message about "Active stages".
     pub fn after_refusal(state: &ResourceState, message: &str) -> Option<Self> {
         const OPTION: &str = "StageName";
 

@@ -50,13 +50,14 @@ pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
 
 /// Whether the resource of a step has no data itself, but stops using a store of another stack while the stage gets an
 /// empty store. For example, a function is the last user of a table in a stack outside of the run, and switches to a
-/// new table.
+/// new table. This is a case of `abandons_data`, for which a refusal has its own message and hint.
 pub(crate) fn gives_up_store(step: &Step) -> bool {
     step.has_empty_successor && !holds_data(&step.type_name)
 }
 
 /// Returns the resource whose data a step loses because the template gives its logical id another type, as when a table
-/// becomes a global table.
+/// becomes a global table. Data protection guards such a loss even in a stack that is not protected. A step that is
+/// marked with `has_empty_successor` does not count here.
 pub(crate) fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;
     let is_retyped = step.operation == Operation::Replace && old.type_name() != step.type_name;
@@ -80,6 +81,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
             (Operation::Update, OnDelete::DeletesData) => {
                 !companion.has_same_target(&state.last_sent().preview(), &step.desired)
             }
+            // A companion has no data of its own, so no other step of it counts.
             _ => false,
         };
     }

@@ -31,8 +31,8 @@ impl UnplannedStack {
         // from the deployed revision if there is one, because the record also has the settings of failed deploys.
         let earlier_settings = self.deployed.proxy.unwrap_or(recorded_settings);
         let settings = proxy::settings(template, earlier_settings)?;
-        // The stack has no proxy stack, and gets none.
-        if !recorded_settings.or(settings).has_any() {
+        let has_or_gets_proxy = recorded_settings.or(settings).has_any();
+        if !has_or_gets_proxy {
             return Ok(());
         }
 
@@ -71,6 +71,8 @@ impl UnplannedStack {
         }
         let reader_warnings = self.warnings_about_read_outputs(&planned.plan, &root.listing, settings)?;
         planned.plan.warnings.extend(reader_warnings);
+        // A rollback publishes only what `deployed` allows. So, unlike `earlier_settings`, it never comes from the
+        // record, which also has the settings of failed deploys.
         planned.plan.proxy =
             Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..proxy_plan });
         Ok(())
@@ -91,7 +93,7 @@ impl UnplannedStack {
         warnings
     }
 
-    /// Returns the exports that refer to resources which were deleted outside of cdkd.
+    /// Returns the exports that refer to resources which the record no longer has, as after a delete by hand.
     fn dangling_exports(&self) -> Vec<ExportName> {
         let states = self.record.resource_states().chain(self.record.pending_resources());
         let existing_fingerprints = states.map(|(_, state)| fingerprint(state)).collect();

@@ -46,7 +46,9 @@ pub fn names_to_check<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<Vec<F
 
         // Names are checked unless a dry run has found that CloudFormation manages the stack. The names of such a stack
         // are taken, but the remedy is an adoption.
-        if !plan.config.deploy().is_ok_and(|task| task.is_refused_as_cloudformation_stack(key)) {
+        let is_in_cloudformation =
+            plan.config.deploy().is_ok_and(|task| task.is_refused_as_cloudformation_stack(key));
+        if !is_in_cloudformation {
             names = fixed_names(planned.plan(), &stack.record, account);
         }
 
@@ -70,7 +72,8 @@ fn frees_name(deployment: &Deployment, wanted: &FixedName<'_>) -> bool {
     })
 }
 
-/// Predicts what AWS will refuse: a misspelt or missing property, and the names that are taken.
+/// Predicts what AWS will refuse: a misspelt or missing property, and the names that are taken. The caller has
+/// looked up the `names_to_check` in AWS, and `taken_names` has an error for each that is taken.
 pub fn predict(deployment: &Deployment, taken_names: Vec<Error>) -> Prediction {
     let properties = check_properties(deployment.planned.plan());
     let mut errors = properties.errors;

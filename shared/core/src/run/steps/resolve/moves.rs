@@ -49,8 +49,8 @@ pub fn copy_records_after_moves(stacks: &mut [UnplannedStack], mover: &Mover) {
     }
 }
 
-/// Returns the export names that each stack and nested stack will have. It fails if two stacks would export the same
-/// name.
+/// Returns a `PlannedStacks` that knows only the export names of each stack and nested stack. The search adds the
+/// values as it evaluates the stacks. This fails if two stacks would export the same name.
 pub fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks> {
     let mut planned_stacks = PlannedStacks::default();
     for stack in stacks {
