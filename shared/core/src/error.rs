@@ -460,7 +460,9 @@ impl Error {
         self
     }
 
-    /// Says where in the user's documents the error is. What an inner layer has said about the location is kept.
+    /// Says where in the user's documents the error is. If an inner layer has set a location already, only a missing
+    /// stack or logical id is filled in, and the path stays. A combined error passes the location on to each of its
+    /// errors.
     #[must_use]
     pub fn location(mut self, location: &TemplateLocation) -> Self {
         if self.is_combined() {
@@ -533,6 +535,9 @@ impl Error {
 
     /// Reads a document that [`cause`](Self::cause) wrote. Any other value becomes a [`Code::InternalError`]
     /// that has the value in its details.
+    ///
+    /// The location survives only in the message and the details. A combined error comes back as a single one, with
+    /// its errors in `details.errors`.
     pub fn from_cause(cause: &Value) -> Self {
         let code = cause["code"].as_str().and_then(Code::from_name);
         let (Some(code), Some(message)) = (code, cause["message"].as_str()) else {
@@ -572,6 +577,7 @@ impl Error {
         let Some(first) = single_errors.first().cloned() else { return Ok(()) };
         let mut error = Error::new(first.code(), String::new());
         error.0.hint = first.0.hint;
+        // The path belongs to the first error alone. The combined message names it already.
         error.0.location = first.0.location.map(|location| TemplateLocation { path: Vec::new(), ..location });
         error.set_combined(single_errors);
         Err(error)
@@ -593,8 +599,8 @@ impl Error {
         Ok(values)
     }
 
-    /// Returns the first of several errors for work that is tried again as a whole. Retryable errors come
-    /// before all others.
+    /// Fails with one of the errors, and drops the others instead of combining them. That is the first retryable error,
+    /// so that the work is tried again as a whole, or else the first error.
     ///
     /// Returns `Ok(())` if the list is empty.
     pub fn first(mut errors: Vec<Error>) -> Result<()> {

@@ -2,6 +2,9 @@
 //!
 //! Each has a constructor here, so that it is quoted for a shell and names its stacks and their region. A test of `cdkdctl` gives all
 //! of them to its parser. None has a placeholder: where only the person knows a value, the hint names the flag instead.
+//!
+//! A constructor chooses the subcommand, and the methods that take `self` add to it. For example,
+//! `NextCommand::deploy().finding_moves()` is displayed as `cdkdctl deploy --moves auto`, between backticks.
 
 mod printed;
 
@@ -18,7 +21,7 @@ const PROGRAM: &str = "cdkdctl";
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct NextCommand {
-    /// This is empty for a command that is [repeated](Self::as_typed).
+    /// One or more words, such as `state restore`. It is empty for a command that is [repeated](Self::as_typed).
     subcommand: &'static str,
     /// The stacks, or the run or folder that the command is about.
     arguments: Vec<String>,
@@ -29,6 +32,7 @@ pub struct NextCommand {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Flag {
     name: &'static str,
+    /// A *switch* such as `--yes` has no value, and an *option* such as `--plan` has one.
     value: Option<String>,
 }
 

@@ -147,9 +147,10 @@ const MAX_CAUSE_LENGTH: usize = 16_000;
 /// Logs an error, and converts it to the form that Lambda expects.
 fn diagnostic(error: &Error) -> Diagnostic {
     tracing::warn!(code = error.code().name(), message = error.message(), "failed");
+    let no_stack_summaries = &[];
     Diagnostic {
         error_type: error.code().name().to_owned(),
-        error_message: finish::cause(error, &[], MAX_CAUSE_LENGTH),
+        error_message: finish::cause(error, no_stack_summaries, MAX_CAUSE_LENGTH),
     }
 }
 
@@ -168,9 +169,9 @@ fn start_logging() {
 
 /// Reads the settings and creates the clients.
 ///
-/// Lambda puts the credentials of a function's role into the environment. The SDK would find them by itself,
-/// but it would also search profiles and ask other services. The code for this takes a third of a megabyte in
-/// every function.
+/// The configuration is built by hand, and takes the credentials of the function's role only from the environment,
+/// where Lambda puts them. The SDK's default loader would also search profiles and ask other services, and the code for
+/// that would add a third of a megabyte to every function.
 pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
     let settings = Settings::load()?;
     let http = Builder::new().tls_provider(Provider::Rustls(CryptoMode::Ring)).build_https();
@@ -197,7 +198,8 @@ pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
         .retry_config(retries);
     config.set_endpoint_url(settings::variable("AWS_ENDPOINT_URL"));
     let config = config.build();
-    let aws = Aws::new(config, &settings, None);
+    let replacement_for_s3 = None;
+    let aws = Aws::new(config, &settings, replacement_for_s3);
     Ok((Rc::new(aws), Rc::new(settings)))
 }
 

@@ -1,4 +1,5 @@
-//! The response of `cdkd-bootstrap` to the action `info`.
+//! The response of `cdkd-bootstrap` to the action `info`. `cdkdctl doctor`, for example, checks the installation with
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ pub struct StorageInfo {
     pub state_bucket: String,
     /// The prefix of the keys of the records.
     pub prefix: String,
+    /// The region of the state bucket.
     pub region: String,
     /// The action `info` creates nothing, and always sets this to false.
     pub created: bool,
@@ -33,6 +35,7 @@ pub struct StorageInfo {
     pub versions: BTreeMap<String, u64>,
     /// The first keys, in sorted order, of the records that cannot be parsed.
     pub unreadable: Vec<String>,
+    /// The asset storage of each region that has a bootstrap marker.
     pub assets: Vec<RegionInfo>,
 }
 
@@ -50,7 +53,11 @@ impl StorageInfo {
     }
 }
 
-/// The asset storage of a region, or the reason why it cannot be described.
+/// The asset storage of a region, or the reason why it cannot be described. With an `error`, only `region` is set
+/// beside it. Otherwise all other fields are set.
+///
+/// The names and `created_at` come from the region's bootstrap marker. The fields that end with `_exists` come from S3
+/// and ECR, because somebody may have deleted what the marker names.
 #[serde_with::skip_serializing_none]
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -39,9 +39,11 @@ impl From<Sha256> for CodeHash {
 #[derive(Default)]
 pub struct LiveCode {
     pub hash: Option<CodeHash>,
+    /// The size of the archive in bytes.
     size: u64,
     /// The presigned URL of the archive.
     pub download_url: Option<String>,
+    /// The URI of the image, if the function runs a container image.
     image: Option<String>,
 }
 
@@ -67,6 +69,7 @@ impl LiveCode {
         let Some(live_image) = &self.image else {
             return CodeComparison::Unknown("Lambda does not return the image of the function");
         };
+        // The recorded URI may contain a secret, which a `Pattern` lets match any text.
         if !Pattern::new(deployed_image).matches(live_image) {
             return CodeComparison::Differs;
         }
@@ -148,6 +151,7 @@ impl<'s> CodeSource<'s> {
         if state.type_name() != LAMBDA_FUNCTION {
             return None;
         }
+        // `changed_by_hand` names the properties that an earlier check has marked, so that a deploy sends them again.
         let is_marked_for_revert = state.changed_by_hand().any(|name| name == CODE);
         if is_marked_for_revert {
             return None;

@@ -81,6 +81,7 @@ impl OutdatedText {
 }
 
 /// Returns the references of a difference that [`OutdatedText::difference`] has made, or `None` for any other difference.
+/// The report uses them to say that the property "does not have the current value of" these references.
 pub(super) fn references_in(difference: &Difference) -> Option<&str> {
     let before = difference.before.as_ref()?.as_str()?;
     let now = difference.now.as_ref()?;
@@ -136,10 +137,10 @@ fn dynamic_references_of(secret: &Secret) -> Vec<String> {
     }
 
     // Two kinds of secrets do not come from a reference of the app, and nobody rotates them: a secret that AWS has
-    // generated for a resource, and a sensitive attribute that cdkd keeps in an attribute secret.
+    // generated for a resource, and a sensitive attribute that cdkd keeps in an attribute store.
     let is_generated_by_aws = secret.minted.is_some();
-    let is_from_custom_resource = is_in_attribute_store(secret);
-    if is_generated_by_aws || is_from_custom_resource {
+    let is_kept_by_cdkd = is_in_attribute_store(secret);
+    if is_generated_by_aws || is_kept_by_cdkd {
         return Vec::new();
     }
 
@@ -191,6 +192,7 @@ impl<'c> SecretComparison<'c> {
             .iter()
             .map(|current| Filling { pointer: &current.source.pointer, value: current.value })
             .collect();
+        // If AWS has all current values, no single text needs to be tested.
         if !self.adds_differences(&all_fillings, NO_FILLINGS) {
             return Vec::new();
         }
@@ -324,7 +326,8 @@ fn is_safe_to_replace(state: &ResourceState, schema: &TypeSchema) -> bool {
         return false;
     }
 
-    // The new resource could not be created beside the old one if both need the same name.
+    // The new resource could not be created beside the old one if both need the same name. The old and the new
+    // properties are both the recorded ones, because a revert does not change the template.
     let fixed_names = colliding_properties(schema, state.properties(), state.properties());
     fixed_names.is_empty()
 }

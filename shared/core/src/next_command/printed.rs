@@ -1,6 +1,7 @@
 //! Finds the `cdkdctl` commands in a message, such as the command that the hint of an error suggests.
 //!
 //! The client has to parse them, because a hint reaches it only as text, in the failure cause of a Step Functions execution.
+//! For example, it adds the user's `--profile` to the commands before it prints the message.
 
 use super::PROGRAM;
 
@@ -14,7 +15,8 @@ pub struct PrintedCommand {
 }
 
 impl PrintedCommand {
-    /// Returns the commands of a text in their order. A sentence that begins with the name of the program is among them.
+    /// Returns the commands of a text in their order. A line such as "cdkdctl cannot …" also counts as a command,
+    /// because the words after the name of the program are not checked.
     pub fn find_all(text: &str) -> Vec<Self> {
         let mut commands = Vec::new();
         for (start, _) in text.match_indices(PROGRAM) {
@@ -48,9 +50,11 @@ impl PrintedCommand {
     }
 }
 
-/// Splits the beginning of a text as a shell does, up to a backtick or the end of the line.
+/// Splits the beginning of a text as a shell does, up to a backtick or the end of the line. It knows single quotes
+/// and backslashes, but no double quotes.
 pub fn split_words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
+    // This is `None` between words.
     let mut word: Option<String> = None;
     let mut is_quoted = false;
 

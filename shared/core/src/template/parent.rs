@@ -1,6 +1,7 @@
 //! Evaluates the `TemplateURL` and the `Parameters` of the nested stacks in a template, before their templates are known.
 //!
 //! The URL says which template to fetch, and the macros of that template need its parameters.
+//! `SelectedStack::missing_templates` asks for both.
 
 use indexmap::IndexMap;
 use serde_json::json;
@@ -57,6 +58,7 @@ impl<'a> Parent<'a> {
     pub fn passed_parameters(&self, logical_id: &LogicalId) -> Result<IndexMap<String, Node>> {
         match self.evaluate_property(logical_id, "Parameters", &UnknownImports)? {
             Node::Map(passed) => Ok(passed),
+            // The property is missing, unknown as a whole, or malformed. No value is known then.
             _ => Ok(IndexMap::new()),
         }
     }

@@ -76,8 +76,11 @@ impl AssemblyReader {
         Ok(nested)
     }
 
-    /// Collects what shows whether a stack has made a context lookup that has no result: its documents, which may have a dummy value, and
-    /// whether it has reported errors.
+    /// Collects the evidence from which `lookups::check` decides whether a stack has made a context lookup that has no
+    /// result. Its templates and asset manifests may have a dummy value, and its constructs may have reported errors.
+    ///
+    /// A document that is missing or broken is no error here, because the stack may not be selected. For a selected
+    /// stack, `finish` reports it.
     pub(super) fn traces_of_lookups(&self, stack: &AssemblyStack) -> LookupEvidence<'_> {
         let nested = self.nested_templates(stack).unwrap_or_default().by_path;
         let template_files = nested.values().map(|nested| &nested.file).chain([&stack.artifact.template]);
@@ -92,7 +95,7 @@ impl AssemblyReader {
         LookupEvidence { documents, has_errors }
     }
 
-    /// Returns a document that has been supplied.
+    /// Returns a document that has been supplied. Fails with `InternalError` for any other path.
     pub(super) fn document(&self, path: &str) -> Result<&[u8]> {
         self.documents
             .get(path)

@@ -93,6 +93,7 @@ impl<'f> ConstantEvaluator<'f> {
     /// `Fn::GetAtt`, is a single `Fragment::Expression`.
     pub(crate) fn for_each_fragment(self, value: &Value, visit: &mut dyn FnMut(Fragment<'_>)) {
         let function = value.as_object().and_then(function_call);
+        // This comes before `constant_value`, which would turn a parameter into a `Text` and so lose its name.
         if let Some(("Ref", Value::String(name))) = function
             && let Some(fragment) = self.fragment_of_parameter(name)
         {
@@ -129,6 +130,7 @@ impl<'f> ConstantEvaluator<'f> {
         for part in parts(text) {
             match part {
                 SubPart::Text(text) => visit(Fragment::Text(text.into())),
+                // `${!Name}` stands for the literal text `${Name}`.
                 SubPart::Escaped(name) => visit(Fragment::Text(format!("${{{name}}}").into())),
                 SubPart::Variable(name) => match variables.and_then(|variables| variables.get(name)) {
                     Some(value) => self.for_each_fragment(value, visit),
@@ -184,6 +186,7 @@ pub(super) fn may_contain_text(value: &Value) -> bool {
         Value::Array(_) => true,
         Value::Object(fields) => match function_call(fields) {
             Some((name, argument)) => {
+                // The result of an `Fn::FindInMap` may name a bucket, but its arguments are only keys of a mapping.
                 let takes_only_names =
                     matches!(function_kind(name), FunctionKind::Names) || name == "Fn::FindInMap";
                 // The argument of `{"Ref": "Bucket"}`, for example, is a single string with no expression in it.

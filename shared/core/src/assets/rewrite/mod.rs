@@ -54,9 +54,10 @@ pub struct Rewritten {
     pub changed: usize,
     /// References to the old storage that were left unchanged, because they do not refer to an asset. Each
     /// pair has the logical id of the resource or the name of the output, and then the reference as `STORAGE/KEY`.
+    /// The run warns of each.
     pub kept: Vec<(String, String)>,
     /// The kept references that ought to refer to an asset. For example, the metadata of a function says that its
-    /// `Code` is an asset, but no asset of the assembly has the key in `Code`.
+    /// `Code` is an asset, but no asset of the assembly has the key in `Code`. The run fails with `InvalidAssembly`.
     pub missing_assets: Vec<(String, String)>,
 }
 
@@ -206,7 +207,8 @@ impl Rewriter<'_> {
         self.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
     }
 
-    /// Redirects the references in metadata such as `AWS::CloudFormation::Init`, which `cfn-init` reads.
+    /// Redirects the references in metadata such as `AWS::CloudFormation::Init`, which `cfn-init` reads. An output has
+    /// no `Metadata`, so nothing happens for it.
     fn redirect_cfn_init_metadata(&mut self, resource: &mut Value) {
         let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { return };
         for (name, value) in metadata {
@@ -294,6 +296,9 @@ impl Rewriter<'_> {
     }
 
     /// Redirects the references in a `Ref`, `Fn::Join`, `Fn::Sub` or `Fn::FindInMap`. Returns whether anything changed.
+    ///
+    /// Usually the expression is split into fragments, and rebuilt if one of them changes. If it cannot be split, its
+    /// items or arguments are redirected where they stand.
     fn redirect_expression(
         &mut self,
         value: &mut Value,

@@ -1,7 +1,8 @@
 //! Writes the settings, outputs and exports of a new stack in the text of a plan.
 //!
 //! In a new stack, all of them are added, so a line for each would be noise. They are listed in one line per kind instead, as in
-//! `+ outputs: Url, QueueName`.
+//! `+ outputs: Url, QueueName`. An output or export whose value is known already appears as `Name = value`. A verbose
+//! plan does not use this form.
 
 use serde_json::Value;
 
@@ -62,6 +63,8 @@ fn with_value(name: &str, value: Option<&Value>) -> String {
 /// equal. A list has these words only once.
 const FOR_OTHERS: &str = "other stacks can use ";
 
+/// Writes a line such as `+ outputs: A, B`, unless there are no entries. If an entry has a comma of its own, semicolons
+/// separate the entries.
 fn add_list(out: &mut Lines, kind: &str, entries: &[String]) {
     if entries.is_empty() {
         return;

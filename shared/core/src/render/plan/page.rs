@@ -41,6 +41,7 @@ pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
     fill(include_str!("page.html"), &parts)
 }
 
+/// Returns the rows of the summary in this order: the refusals, the facts, the id of the plan, and the warnings.
 fn summary_rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let refusals: Vec<String> = remarks.refusal_reasons(plans).map(str::to_owned).collect();
     let mut out = summary_row("refused", &refusals, "warning");
@@ -50,6 +51,7 @@ fn summary_rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
         out.push_str(&summary_row(row.label, &row.lines, "fact"));
     }
 
+    // The id is shown only for a plan that a deploy would not refuse.
     if let Some(id) = remarks.plan_id
         && remarks.refusals == 0
     {
@@ -134,6 +136,7 @@ fn stack_section(plan: &StackView, plans: &[StackView], verbose: bool) -> String
 fn add_resource_rows(out: &mut String, plan: &StackView, verbose: bool) {
     let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in groups {
+        // A group has only updates with the same changes, so its first resource stands for all.
         let Some(first) = group.first() else { continue };
         let changes: String = first
             .properties
@@ -179,7 +182,8 @@ fn add_output_row(out: &mut String, kind: &str, output: &OutputView, purpose: Op
     }
 }
 
-/// Adds a row to the table of a stack. The texts must be escaped already.
+/// Adds a row to the table of a stack. `kind`, such as `update`, is both the text and the CSS class of the first cell.
+/// The texts must be escaped already.
 fn add_row(out: &mut String, kind: &str, name: &str, details: &str) {
     let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
 }
@@ -196,8 +200,8 @@ fn resource_details(resource: &ResourceView, verbose: bool) -> String {
     for warning in hotfixes::confirmed_warnings(resource) {
         let _ = write!(out, "<div class=\"bad\">{}</div>", escaped(&warning));
     }
-    let remarks = reuse_or_empty_in_words(resource).into_iter().chain(operation_in_words(resource));
-    for line in remarks.chain(permission::statements_in_words(&resource.statements)) {
+    let explanations = reuse_or_empty_in_words(resource).into_iter().chain(operation_in_words(resource));
+    for line in explanations.chain(permission::statements_in_words(&resource.statements)) {
         let _ = write!(out, "<div>{}</div>", escaped(&line));
     }
     let changed: Vec<&Difference> =
