@@ -37,7 +37,8 @@ pub struct Aws {
     pub store: store::Store,
     /// The client for the region in which cdkd is installed.
     pub cloud_control: Rc<providers::cloud_control::CloudControl>,
-    /// The clients for resources that cdkd provisions without Cloud Control. Only the function `provision` has them.
+    /// The clients for resources that cdkd provisions without Cloud Control. They exist only in the functions that have
+    /// `Settings::exec_role`, such as `provision`.
     pub services: Option<Rc<providers::service_apis::ServiceApis>>,
     pub executions: clients::executions::Executions,
     /// The credentials of the roles that this process has assumed to read records.
@@ -51,7 +52,8 @@ pub struct Aws {
 }
 
 impl Aws {
-    /// Creates the clients. If `objects` is given, it replaces S3 as the store for documents.
+    /// Creates the clients. If `objects` is given, it replaces S3 as the store for documents. Only the simulation in
+    /// `tests/runs` does that.
     pub fn new(config: SdkConfig, settings: &Settings, objects: Option<Rc<dyn ObjectApi>>) -> Self {
         let role = &settings.exec_role;
         Self {

@@ -68,7 +68,8 @@ impl StackPath {
         self.join(logical_id).nested_stack()
     }
 
-    /// Returns the address of the `AWS::CloudFormation::Stack` resource that stands for this nested stack.
+    /// Returns the address of the `AWS::CloudFormation::Stack` resource that stands for this nested stack. For the
+    /// root, that is the empty address, which no resource has.
     pub fn address(&self) -> ResourceAddress {
         self.as_str().into()
     }
@@ -151,7 +152,8 @@ impl ResourceAddress {
         format!("{self}{PENDING_DELETE}{number}").into()
     }
 
-    /// Returns the address that stands for all pending deletes of this resource, such as `Queue#`.
+    /// Returns the address that stands for all pending deletes of this resource, such as `Queue#`. A record uses it in
+    /// its list of leftovers, which has one entry for all of them.
     #[must_use]
     pub fn all_pending_deletes(&self) -> Self {
         format!("{self}{PENDING_DELETE}").into()

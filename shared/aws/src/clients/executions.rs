@@ -72,6 +72,7 @@ impl Executions {
     }
 
     /// Completes a task that waits for its token, with this output. Succeeds if the task has ended already.
+    /// A stack waits in such a task for the stacks that it depends on.
     pub async fn resume(&self, region: &Region, token: &str, output: &Value) -> Result<()> {
         let config = clients::retrying(&self.config, region);
         let input = json!({ "taskToken": token, "output": output.to_string() });
@@ -85,7 +86,8 @@ impl Executions {
         }
     }
 
-    /// Describes an execution, whether it is still running or has ended.
+    /// Describes an execution, whether it is still running or has ended. Despite the name of the result's type, its
+    /// `status` may be `RUNNING`.
     ///
     /// Returns `None` if the ARN has no region, or if Step Functions does not know the execution or denies the request.
     async fn describe(&self, arn: &str) -> Result<Option<EndedExecution>> {

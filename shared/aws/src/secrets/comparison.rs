@@ -40,6 +40,7 @@ impl SecretReader {
                 continue;
             };
 
+            // This is `None` if a recorded secret cannot be read. The comparison goes on, and may still use `model`.
             let resolved_record = self.live_form(&value.recorded).await?;
 
             // The record may have `user:***@host`, where the mask does not say which secret it hides. If the desired
@@ -74,6 +75,7 @@ impl SecretReader {
             }
         }
 
+        // `by_reference` has the secrets that this reader has read so far.
         let by_reference = self.by_reference.borrow();
         let mut current = Vec::new();
         for (source, value) in &resolved_texts {

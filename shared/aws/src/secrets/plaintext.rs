@@ -5,7 +5,10 @@ use zeroize::{Zeroize as _, Zeroizing};
 /// Text that contains the plaintexts of secrets. It exists only in memory, just before a call, and is wiped
 /// when it is dropped.
 ///
-/// No other crate can read it, and no code at all can print, copy, compare or serialize it.
+/// It implements no trait to print, copy, compare or serialize it. The only way to its text is `reveal`, which no other
+/// crate can call.
+///
+/// It can be passed on. This example compiles, which shows that the later ones do not fail for a wrong path:
 ///
 /// ```
 /// fn passed_on(live: cdkd_aws::secrets::plaintext::Plaintext) -> cdkd_aws::secrets::plaintext::Plaintext {

@@ -102,7 +102,8 @@ impl StackDescription {
         self.nested.values_mut().for_each(|nested| nested.restore_texts(app_texts));
     }
 
-    /// Whether the stack policy of the stack or of a nested stack denies `Update:Modify` for some resource.
+    /// Whether the stack policy of the stack or of a nested stack denies `Update:Modify` for some resource. An
+    /// adoption warns of that, because cdkd does not enforce it.
     pub fn denies_updates_in_place(&self) -> bool {
         !stack_policy::ids_denied_modify(&self.policy, &self.template).is_empty()
             || self.nested.values().any(Self::denies_updates_in_place)
@@ -229,6 +230,7 @@ pub fn add_name_sources(
     }
     let original_templates: Vec<Value> =
         stacks_by_name.values().map(|stack| original(&stack.template)).collect();
+    // This maps the names of the stacks to their templates, with names such as `Web~Child`.
     let templates = stacks_by_name.keys().cloned().zip(&original_templates).collect();
     let is_deployed = |name: &str, logical_id: &str| {
         stacks_by_name.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
@@ -338,7 +340,8 @@ pub struct AdoptedStack {
     /// See [`StackDescription::fetched`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fetched: BTreeMap<String, String>,
-    /// The [texts] of the templates with letters outside ASCII.
+    /// The [texts] of the templates with letters outside ASCII. CloudFormation returns such letters as question marks,
+    /// so the function `adopt` restores them from here before it updates the stack.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub texts: BTreeSet<String>,
 }
@@ -347,7 +350,7 @@ impl AdoptedStack {
     /// Returns the ARN of the stack at a path.
     pub fn stack_id_at(&self, path: &StackPath) -> &str {
         // The physical id of a nested stack is its ARN. The root is not among the resources.
-        self.resources.get(&path.address()).map_or(&self.stack_id, |stack_id| stack_id)
+        self.resources.get(&path.address()).map_or(&self.stack_id, |nested_stack_id| nested_stack_id)
     }
 
     /// Whether a resource is a custom resource that has to stay in the CloudFormation stack.

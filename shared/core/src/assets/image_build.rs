@@ -122,7 +122,7 @@ impl BuildCommand<'_> {
         }
     }
 
-    /// Refuses each output that is not an image.
+    /// Refuses each output that is not an image. The others are not passed on, because the build always has `--push`.
     fn refuse_other_outputs(&mut self, build: &ImageBuild) {
         for output in &build.outputs {
             if !["type=docker", "type=image", "type=registry"].contains(&output.as_str()) {
@@ -166,6 +166,9 @@ impl BuildCommand<'_> {
 /// Returns the arguments about caches. Unless the app names its own, the build reads and writes one image in the cache
 /// `repository`. The tag of that image is a hash of the asset's title, target and platform, and not of its content. So
 /// a new version with the same title reuses the layers of the one before.
+///
+/// `cache_from` and `cache_to` each replace the default for their own direction. They do so even if the image builder
+/// cannot use their kind of cache, so the build then has no cache in that direction.
 fn cache_arguments(image: &Image, build: &ImageBuild, repository: &str) -> Vec<String> {
     if build.cache_disabled {
         return vec!["--no-cache".to_owned()];
@@ -214,6 +217,8 @@ fn add_cache_option(arguments: &mut Vec<String>, option: &str, cache: &ImageCach
 
 /// Returns a build secret in the form of CodeBuild, or `None` if it is no reference to a secret that the image builder may
 /// read.
+///
+/// For example, `{{resolve:secretsmanager:cdkd-build/npm:SecretString:token}}` becomes `cdkd-build/npm:token`.
 fn secret_for_codebuild(value: &str) -> Option<String> {
     let dynamic_references = find_all(value);
     let [reference] = dynamic_references.as_slice() else { return None };

@@ -52,6 +52,7 @@ impl<'v> Values<'v> {
         let deployed = state.map(ResourceState::parsed_properties);
         let properties = with_deployed_values(&evaluated, deployed.as_ref());
 
+        // A separate evaluation keeps the references to resources as markers, for the search for assets.
         let app = App::new(&resource.templates, facts, References::Symbolic);
         let symbolic = app.evaluate(position, resource.properties());
         Self { resource, properties, evaluated, symbolic, app, facts }
@@ -68,6 +69,8 @@ impl<'v> Values<'v> {
 
     /// Returns the variables whose deployed values may be out of date, because the template now takes them from another source, such
     /// as another export. `deployed` has the templates of the last deploy by their paths.
+    ///
+    /// The client only warns of these variables. They still get their deployed values.
     pub fn edited_variables(&self, deployed: &BTreeMap<StackPath, Value>) -> Vec<String> {
         // Build the app as it was deployed. Only the templates of the resource's own stack are exchanged.
         let own_template = self.resource.template();
@@ -119,6 +122,7 @@ impl<'v> Values<'v> {
 /// such as the name of an SSM parameter, and can be compared.
 fn is_failed_evaluation(value: &Node) -> bool {
     let failed_evaluation = unknown();
+    // The method `unknown` returns the reason why a value is unknown.
     value.unknown() == failed_evaluation.unknown()
 }
 

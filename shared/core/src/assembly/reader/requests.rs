@@ -23,6 +23,7 @@ impl AssemblyReader {
         for (id, artifact) in &manifest.artifacts {
             let ArtifactKind::Assembly { folder: nested_folder, .. } = &artifact.kind else { continue };
             let manifest_path = resolve(nested_folder, "manifest.json")?;
+            // This manifest is not in `self.manifests` yet, so its own folder is tested separately.
             let is_read = *nested_folder == folder || self.manifests.contains_key(nested_folder);
             let is_requested = self.needed.contains_key(&manifest_path);
             if is_read || is_requested {
@@ -150,9 +151,12 @@ impl AssemblyReader {
     /// that have not been read yet.
     fn insert_included_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
         let mut unread_includes = BTreeSet::new();
+        // A run that only publishes assets does not read the files that templates include.
         if self.request.publish_only {
             return Ok(unread_includes);
         }
+        // The caller has requested the asset manifests and templates that are missing, and calls again once they are
+        // read.
         let Some(manifests) = self.asset_manifests(stack) else { return Ok(unread_includes) };
         let nested_files =
             self.nested_templates(stack)?.by_path.into_values().map(|nested_template| nested_template.file);

@@ -20,10 +20,12 @@ pub struct TemplateUrl {
 }
 
 impl TemplateUrl {
+    /// Parses the `TemplateURL` of a nested stack.
+    ///
     /// # Errors
     /// Returns `InvalidTemplate` for a URL that names no object in S3. CloudFormation refuses it too.
     pub fn parse(url: &str) -> Result<Self> {
-        Self::parse_s3(url).ok_or_else(|| {
+        Self::from_http_url(url).ok_or_else(|| {
             // The query of a signed URL is a credential.
             let address = url.split('?').next().unwrap_or_default();
             Error::new(Code::InvalidTemplate, format!("the `TemplateURL` `{address}` is not an S3 URL"))
@@ -31,7 +33,7 @@ impl TemplateUrl {
         })
     }
 
-    /// Parses `s3://BUCKET/KEY`. Fails with `InvalidTemplate` for anything else.
+    /// Parses `s3://BUCKET/KEY`, the `Location` of `AWS::Include`. Fails with `InvalidTemplate` for anything else.
     pub(super) fn from_s3_uri(uri: &str) -> Result<Self> {
         let parts = uri.strip_prefix("s3://").and_then(|rest| rest.split_once('/'));
         let Some((bucket, key)) = parts.filter(|(bucket, key)| !bucket.is_empty() && !key.is_empty()) else {
@@ -52,7 +54,7 @@ impl TemplateUrl {
 
     /// Parses `https://BUCKET.s3.REGION.amazonaws.com/KEY` and `https://s3.REGION.amazonaws.com/BUCKET/KEY`. The region may also be
     /// missing, or follow `s3-`.
-    fn parse_s3(url: &str) -> Option<Self> {
+    fn from_http_url(url: &str) -> Option<Self> {
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
         let rest = address.strip_prefix("https://").or_else(|| address.strip_prefix("http://"))?;
         let (host, path) = rest.split_once('/')?;
@@ -75,6 +77,7 @@ impl TemplateUrl {
             (bucket_labels.join("."), path)
         };
         let version = query.split('&').find_map(|pair| pair.strip_prefix("versionId=")).map(percent_decoded);
+        // S3 reads a `+` in the path as a space. A real plus sign is `%2B`, so it is decoded afterwards.
         let key = percent_decoded(&key.replace('+', " "));
         if bucket.is_empty() || key.is_empty() {
             return None;

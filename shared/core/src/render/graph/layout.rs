@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Drawing, Kind, LineKey};
 
-/// The place of a box or a lane, in pixels.
+/// The place of a box or a lane, in pixels. `x` and `y` are its top left corner, and `width` is that of its column.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Spot {
     pub x: f64,
@@ -89,6 +89,7 @@ impl Layout {
             }
             x += width + COLUMN_GAP;
         }
+        // No gap follows the last column or the lowest slot.
         Self { spots, chains, width: x - COLUMN_GAP + MARGIN, height: MARGIN + tallest - ROW_GAP + MARGIN }
     }
 
@@ -220,9 +221,9 @@ fn reduce_crossings(columns: &mut [Vec<Slot>], neighbors: &BTreeMap<Slot, BTreeS
     }
 
     for sweep in 0..SWEEPS {
-        for column_index in 0..columns.len() {
-            let is_left_to_right = sweep % 2 == 0;
-            let column_index = if is_left_to_right { column_index } else { columns.len() - 1 - column_index };
+        let is_left_to_right = sweep % 2 == 0;
+        for step in 0..columns.len() {
+            let column_index = if is_left_to_right { step } else { columns.len() - 1 - step };
             let Some(column) = columns.get_mut(column_index) else { continue };
 
             let best_y = |slot: &Slot| average_middle_of_neighbors(*slot, neighbors, &middles);

@@ -107,9 +107,10 @@ fn take_common_policies(permissions: &mut Vec<&WidenedPermission>) -> Vec<Grante
         }
     }
     roles_by_policy.retain(|_, roles| roles.len() >= MIN_ROLES_OF_COMMON_POLICY);
-    permissions.retain(|permission| {
-        routine_policy(permission).is_none_or(|policy| !roles_by_policy.contains_key(&policy))
-    });
+    let attaches_common_policy = |permission: &WidenedPermission| {
+        routine_policy(permission).is_some_and(|policy| roles_by_policy.contains_key(&policy))
+    };
+    permissions.retain(|permission| !attaches_common_policy(permission));
 
     let mut grantees = Vec::new();
     for (policy, roles) in roles_by_policy {
@@ -134,8 +135,8 @@ fn routine_policy(permission: &WidenedPermission) -> Option<String> {
 struct Grant {
     /// The actions, if the permission allows a list of actions.
     actions: IndexSet<String>,
-    /// The rest of the predicate after the actions, such as `on Jobs.Arn`. Without actions, this is the whole
-    /// predicate.
+    /// The rest of the predicate after the actions, such as `on Jobs.Arn` with the space before it. Without actions,
+    /// this is the whole predicate.
     rest: String,
     /// The resources, sources or policies that the permission is about. `rest` still has them as text.
     objects: Vec<String>,
@@ -255,6 +256,7 @@ fn prefix_with_account(text: &str) -> Option<&str> {
     if !text.starts_with("arn:") {
         return None;
     }
+    // In `arn:aws:sqs:eu-west-1:123456789012:jobs`, the fifth colon follows the account.
     let (colon_after_account, _) = text.match_indices(':').nth(4)?;
     let prefix = text.get(..=colon_after_account)?;
     if prefix.ends_with("::") { None } else { Some(prefix) }

@@ -4,8 +4,8 @@
 
 use crate::text::{WIDTH, between_words, clipped, one_line};
 
-/// The column at which the preview of a value is cut off when the output has no width, as in a pipe.
-const LONGEST_SAMPLE: usize = 160;
+/// The column at which `add_clipped` cuts a line off when the output has no width, as in a pipe.
+const DEFAULT_CLIP_WIDTH: usize = 160;
 
 /// A name is never shortened to fewer columns than this, because it could not be recognized.
 const SHORTEST_NAME: usize = 30;
@@ -29,9 +29,9 @@ fn without_middle(text: &str, most: usize) -> String {
     if length <= most {
         return text.to_owned();
     }
-    let start = (most - 1) / 2;
-    let end = most - 1 - start;
-    text.chars().take(start).chain(['…']).chain(text.chars().skip(length - end)).collect()
+    let head_length = (most - 1) / 2;
+    let tail_length = most - 1 - head_length;
+    text.chars().take(head_length).chain(['…']).chain(text.chars().skip(length - tail_length)).collect()
 }
 
 impl Lines {
@@ -98,6 +98,6 @@ impl Lines {
     /// Adds as much of a text as fits into one line.
     pub(crate) fn add_clipped(&mut self, indent: usize, text: &str) {
         let line = format!("{:indent$}{}", "", one_line(text));
-        self.text.extend([&clipped(&line, self.width.unwrap_or(LONGEST_SAMPLE)), "\n"]);
+        self.text.extend([&clipped(&line, self.width.unwrap_or(DEFAULT_CLIP_WIDTH)), "\n"]);
     }
 }

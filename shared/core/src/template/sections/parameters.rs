@@ -10,6 +10,7 @@ use crate::json;
 use crate::template::intrinsic;
 use crate::template::syntax::parse::{Reader, kind};
 
+/// The keys that `Parameter::read` accepts. The list only serves the error for an unknown key.
 const PARAMETER_ATTRIBUTES: &[&str] = &[
     "Type",
     "Default",
@@ -109,6 +110,7 @@ fn type_argument<'n>(name: &'n str, prefix: &str) -> Option<&'n str> {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Parameter {
     pub kind: ParameterType,
+    /// The `Type` as the template writes it, such as `List<AWS::EC2::Subnet::Id>`. `kind` is derived from it.
     pub type_name: String,
     /// The default as a string. The elements of a list are separated by commas.
     pub default: Option<String>,
@@ -142,7 +144,8 @@ impl Parameter {
         self.kind.is_fetched()
     }
 
-    /// Reads a declaration. The result is `None` only if `reader` has got an error.
+    /// Reads a declaration, and adds its errors to `reader`. Returns `None` only if its `Type` is not a string. After
+    /// any other error, it returns what could be read.
     pub(crate) fn read(
         declaration: Map<String, Value>,
         reader: &mut Reader,

@@ -1,5 +1,6 @@
-//! Expands loops: `"Fn::ForEach::Name": [identifier, collection, {key: fragment}]` produces an entry for each
-//! element of the collection. For example, `["N", ["A", "B"], {"Topic${N}": …}]` produces `TopicA` and `TopicB`.
+//! Expands loops: `"Fn::ForEach::Name": [identifier, collection, fragment]` repeats the entries of the map
+//! `fragment` for each element of the collection. For example, `["N", ["A", "B"], {"Topic${N}": …}]` produces `TopicA`
+//! and `TopicB`.
 //!
 //! A loop may be an entry of `Resources`, `Outputs` or `Conditions`, or a key in properties. Its collection
 //! may depend on a parameter. So [`Template::expand`] is called after parameters are bound, and before
@@ -225,6 +226,7 @@ impl Expansion<'_> {
         map: &mut Map<String, Value>,
         at: &TemplateLocation,
     ) {
+        // If `parse_loop` or `evaluate_collection` returns `None`, it has added the reason to `self.errors`.
         let Some(Loop { identifier, mut collection, fragment }) = self.parse_loop(key, argument, at) else {
             return;
         };
@@ -362,7 +364,8 @@ fn substitute_variables(text: &mut String, variables: &LoopVariables) {
     for (identifier, value) in variables {
         let alphanumeric: String = value.chars().filter(char::is_ascii_alphanumeric).collect();
         for (sign, value) in [('$', value), ('&', &alphanumeric)] {
-            *text = text.replace(&format!("{sign}{{{identifier}}}"), value);
+            let placeholder = format!("{sign}{{{identifier}}}");
+            *text = text.replace(&placeholder, value);
         }
     }
 }
