@@ -35,8 +35,11 @@ pub struct Invocation {
     pub index: IndexStore,
     /// The documents that the steps of a run pass to each other.
     pub runs: RunsBucket,
+    /// The asset storage of all regions.
     pub assets: AssetStorage,
+    /// Which assets are in use, and the marks of the unused ones.
     pub garbage: GarbageStore,
+    /// The stacks that CloudFormation manages.
     pub cloudformation: CloudFormation,
     /// The values that templates look up in the account.
     pub lookups: LookupService,

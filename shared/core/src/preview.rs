@@ -127,6 +127,8 @@ struct SplitText<'t> {
     after: &'t str,
 }
 
+/// Finds the first mark in a text. Parentheses count as a mark only if their content begins with one of the two
+/// prefixes, as in ``(known after `Queue.Arn`)`` or ``(may change with `Db.Address`)``.
 fn split_at_first_unknown(text: &str) -> Option<SplitText<'_>> {
     for (start, _) in text.match_indices('(') {
         let rest = text.get(start + 1..)?;

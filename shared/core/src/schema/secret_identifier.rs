@@ -56,6 +56,7 @@ impl<'a> SecretIdentifier<'a> {
 
     fn digest(self) -> String {
         match self.credential() {
+            // The digest is cut to its first 32 characters.
             Some(plain) => format!("{DIGEST_PREFIX}{:.32}", Digest::compute(plain.as_bytes()).to_string()),
             None => self.credential_or_digest.to_owned(),
         }
@@ -66,7 +67,8 @@ impl<'a> SecretIdentifier<'a> {
 fn split_arn(arn: &str) -> Option<(&str, &str)> {
     let mut from_end = arn.rsplit('/');
     let credential = from_end.next()?;
-    let parent = from_end.nth(1)?;
+    let _kind = from_end.next()?;
+    let parent = from_end.next()?;
     Some((parent, credential))
 }
 

@@ -94,6 +94,7 @@ impl<'a> ManifestWalk<'a> {
     /// Collects the stacks of all manifests. It does not recurse, because the user decides how deep
     /// assemblies are nested.
     fn collect_stacks(&mut self) -> Result<()> {
+        // The root manifest has the folder `""`. Without it, the assembly has no stacks.
         let Some((root, manifest)) = self.manifests.get_key_value("") else { return Ok(()) };
         self.folders.insert(root, FolderContent::default());
         let missing_for_every_stack = missing_for_every_stack(self.manifests);
@@ -114,6 +115,7 @@ impl<'a> ManifestWalk<'a> {
                         artifact: (**stack).clone(),
                         folder: folder.to_owned(),
                         asset_manifests: asset_manifests(manifest, &artifact.dependencies),
+                        // `from_manifests` fills these in, once all stacks have their indices.
                         dependencies: Vec::new(),
                         missing_context: manifest
                             .missing
@@ -186,6 +188,7 @@ impl<'a> ManifestWalk<'a> {
     /// Returns the stacks that are meant by the artifact ids `artifact_ids` in the manifest of `folder`. A
     /// stage means all stacks in it.
     fn stacks_of_artifacts(&self, folder: &str, artifact_ids: &[String]) -> Result<Vec<usize>> {
+        // `collect_stacks` has visited the folder, so its manifest exists.
         let Some(manifest) = self.manifests.get(folder) else { return Ok(Vec::new()) };
         let mut stack_indices = Vec::new();
         for id in artifact_ids {

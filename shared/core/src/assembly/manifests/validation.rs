@@ -1,4 +1,13 @@
 //! Reads what the policy validation plugins of an app have found during synthesis.
+//!
+//! The assembly reader calls `check` and `has_error_in`, and `findings.rs` reads the same report with the helpers at
+//! the end. These fields of the report are read here:
+//!
+//! ```text
+//! {"pluginReports": [{"pluginName": "guard", "conclusion": "failure", "violations": [
+//!     {"ruleName": "S1", "description": "…", "severity": "error",
+//!      "violatingConstructs": [{"constructPath": "Web/Bucket/Resource"}]}]}]}
+//! ```
 
 use serde_json::Value;
 
@@ -85,6 +94,7 @@ fn describe(plugin: &Value, violation: &Value, path: &str) -> String {
 /// annotations there. An error of the whole app does not count, because the caller wants to know which stack has made a
 /// failed lookup.
 pub(crate) fn has_error_in(report: &[u8], stack: &str) -> bool {
+    // A report that is not JSON has no errors here. It is `check` that refuses it.
     let report: Value = serde_json::from_slice(report).unwrap_or_default();
     for plugin in items(&report["pluginReports"]) {
         for violation in items(&plugin["violations"]) {

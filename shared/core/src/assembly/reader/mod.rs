@@ -115,6 +115,7 @@ impl AssemblyReader {
         read_document: impl Fn(&str) -> Option<Vec<u8>>,
     ) -> Result<Vec<StackToDeploy>> {
         let reader = Self::with_all_documents(Some(home), request, read_document)?;
+        // The reader has all manifests by now, and so has a selector.
         let Some(selector) = reader.selector else { return Ok(Vec::new()) };
         selector.finish()
     }
@@ -218,7 +219,7 @@ fn decode(path: &str, document: Option<Vec<u8>>, purpose: &Purpose) -> Result<Op
             Ok(Some(template))
         }
         // An invalid template counts as missing here. If its stack is selected later, the template is requested again
-        // as a `Purpose::Template`, and is refused then.
+        // as a `Purpose::Template`, and is refused then. A candidate in JSON, such as a manifest, stays JSON.
         Purpose::Candidate => Ok(yaml::to_json(bytes).ok()),
         Purpose::Manifest(_) | Purpose::Document(_) | Purpose::Report => Ok(Some(bytes)),
     }

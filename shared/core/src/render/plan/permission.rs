@@ -6,6 +6,9 @@
 //! The `content` of a permission is its [`WidenedPermission::new_part`]. Depending on the kind of change, that is a
 //! policy statement without what was allowed before, a security group rule, or the ARN of a policy or role.
 //!
+//! A statement may have a `SourceArn`, which IAM does not know. It comes from an `AWS::Lambda::Permission`, or from
+//! `readable.rs`, which writes it in the place of a condition on `aws:SourceArn`.
+//!
 //! The *holders* of a policy are what it is attached to: identities such as roles (`who`), or resources such as buckets (`on`).
 //! `who_paths` and `on_paths` have the same lists with construct paths in the place of names.
 
@@ -71,6 +74,7 @@ fn subject_of_statement(permission: &WidenedPermission) -> String {
 fn predicate(permission: &WidenedPermission) -> String {
     let content = permission.new_part();
     match permission.change {
+        // A statement that is a text has no fields from which a sentence could be built.
         PermissionChange::Allow if content.is_string() => format!("gets the statement {}", as_text(content)),
         PermissionChange::Allow => format!("may {}", actions_and_location(permission)),
         PermissionChange::NoLongerDeny => format!("is no longer denied {}", actions_and_location(permission)),
@@ -104,6 +108,7 @@ pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
         PermissionChange::Attach => vec![as_text(content)],
         PermissionChange::LetIn | PermissionChange::LetOut => vec![peer_of_rule(content)],
         PermissionChange::Allow if content.is_object() && content.get("NotResource").is_none() => {
+            // The first of these lists that has items is usually the one at the end of the sentence.
             let lists = [
                 as_texts(&content["SourceArn"]),
                 as_texts(&content["Resource"]),
@@ -242,6 +247,7 @@ pub(super) fn only_allows_more(changes: &[StatementChange]) -> bool {
         (Some(before), None) => {
             before["Effect"] == "Allow" && has_wider_successor(before, &change.property, changes)
         }
+        // A change with both sides, or with none, does not count as an addition.
         _ => false,
     })
 }
@@ -268,7 +274,8 @@ fn differ_only_in(field: &str, before: &Value, after: &Value) -> bool {
     before[field] != after[field] && names.all(|name| name == field || before.get(name) == after.get(name))
 }
 
-/// Describes a removed and an added statement as one edit, or returns `None` if they are unrelated.
+/// Describes a removed and an added statement as one edit. Returns `None` if they are unrelated, and also if `removed`
+/// removes no statement or `added` adds none.
 fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<String> {
     let before = removed.before.as_ref()?;
     let after = added.after.as_ref()?;

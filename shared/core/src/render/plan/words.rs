@@ -121,6 +121,7 @@ fn is_shown_as_statements(resource: &ResourceView, difference: &Difference) -> b
     let mut path = difference.path.split(['.', '[']);
     let property = path.next().unwrap_or_default();
     let is_inside_statement = path.any(|name| name == "Statement");
+    // A policy may also be one JSON text. The path then ends at that text, and does not name `Statement`.
     let is_policy_as_json_text = text_of(difference.after.as_ref()).contains("\"Statement\"");
     if !is_inside_statement && !is_policy_as_json_text {
         return false;
@@ -243,7 +244,8 @@ pub(super) fn title(plan: &StackView, plans: &[StackView]) -> String {
     }
 }
 
-/// Says who uses an export that CDK has made, and what becomes of it. Returns `None` for other exports.
+/// Says who uses an export that CDK has made, and what becomes of it, in a line that begins with `+`, `~` or `-`.
+/// Returns `None` for other exports.
 pub(super) fn automatic_export_in_words(export: &ExportView) -> Option<String> {
     // `importers` are the stacks of the run that will import the export, and `consumers` are those that import it so far.
     let users = export.importers.iter().chain(&export.consumers);
@@ -272,6 +274,7 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
         1 => format!("{} uses {holds}", listed(users)),
         _ => format!("{} use {holds}", listed(users)),
     };
+    // The output is new if it has no `before`, and is removed if it has no `after`.
     Some(match (&output.before, &output.after) {
         (None, _) => format!("+ {who_uses_it}"),
         (_, Some(_)) if is_replaced => format!("~ {who_uses_it}, which is replaced"),

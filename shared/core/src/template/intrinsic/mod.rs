@@ -100,7 +100,7 @@ pub(super) fn call(map: &Map<String, Value>) -> Option<Call<'_>> {
     is_function.then_some(Call { name, argument })
 }
 
-/// Recognizes a call of a condition function. Only here a map with the key `Condition` is a call too.
+/// Recognizes a call of a condition function. Unlike `call`, it also takes `{"Condition": name}` for a call.
 pub(super) fn condition_call(expression: &Value) -> Option<(&'static Function, &Value)> {
     let (name, argument) = only_entry(expression.as_object()?)?;
     let function = find(name)?;
@@ -139,7 +139,8 @@ impl Function {
     }
 }
 
-/// Adds the place and the name of the innermost function to an error that lacks them.
+/// Adds the place and the name of the innermost function to an error that lacks them. The detail `fragment` has the
+/// part of the template that is wrong, which here is the name of the function.
 pub(super) fn add_location(error: Error, name: &str, at: &Path<'_>) -> Error {
     let error = error.location(&at.location());
     if error.details().contains_key("fragment") { error } else { error.detail("fragment", name) }

@@ -63,6 +63,7 @@ fn hide_letter(letter: char) -> String {
 pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
     static HIDDEN_LETTER: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new("(?i)(?:cdkd|zq)(letter)([0-9a-f]{6})").ok());
+    // The pattern is a valid constant, so it is always there.
     let Some(pattern) = &*HIDDEN_LETTER else { return Ok(()) };
 
     // A hidden dynamic reference may have either spelling, so the second becomes the first before that is revealed.
@@ -88,9 +89,10 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
 /// Returns the letter for a match of `HIDDEN_LETTER`. If a macro has changed the case of the placeholder, the letter
 /// gets that case too: `CDKDLETTER0000FC` becomes `Ü` instead of `ü`.
 fn reveal_letter(captures: &Captures<'_>) -> String {
-    let code_point = u32::from_str_radix(&captures[2], 16).ok();
-    let Some(letter) = code_point.and_then(char::from_u32) else { return captures[0].to_owned() };
-    match &captures[1] {
+    let (whole_match, word_letter, hex_digits) = (&captures[0], &captures[1], &captures[2]);
+    let code_point = u32::from_str_radix(hex_digits, 16).ok();
+    let Some(letter) = code_point.and_then(char::from_u32) else { return whole_match.to_owned() };
+    match word_letter {
         "LETTER" => letter.to_uppercase().collect(),
         "letter" => letter.to_lowercase().collect(),
         _ => String::from(letter),
@@ -135,7 +137,7 @@ struct Placeholder {
 
 impl Placeholder {
     /// Whether `value` is a copy of this list parameter. A macro gets such a parameter as a list, so the placeholder
-    /// `cdkdvalue0x` comes back as `["cdkdvalue0x"]`.
+    /// `cdkdvalue0x` comes back as `["cdkdvalue0x"]`. The second spelling of a list has two items, separated by a comma.
     fn is_copied_as_list(&self, value: &Value) -> bool {
         self.is_list && *value == self.text.split(',').collect::<Value>()
     }
@@ -144,6 +146,7 @@ impl Placeholder {
 impl Placeholders {
     /// Returns a new text that stands for a parameter.
     pub fn add(&mut self, parameter: &str, is_list: bool) -> String {
+        // The `x` ends the number, so that `cdkdvalue1x` is no part of `cdkdvalue10x`.
         let text = format!("cdkdvalue{}x", self.0.len());
         self.0.push(Placeholder { text: text.clone(), parameter: parameter.to_owned(), is_list });
         text
@@ -215,6 +218,8 @@ impl Placeholders {
             },
             Value::Array(items) => items.iter_mut().for_each(|item| self.replace_in(item)),
             Value::Object(fields) => {
+                // The text of an `Fn::Sub` has to stay a string. So it loses its placeholders before the visit of the
+                // fields could turn it into an `Fn::Join`.
                 if let Some(arguments) = fields.get_mut("Fn::Sub") {
                     self.replace_in_sub(arguments);
                 }

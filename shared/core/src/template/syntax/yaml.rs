@@ -78,14 +78,17 @@ fn yaml_to_json(text: &str) -> Result<Vec<u8>> {
                 let alias = "an alias, which CloudFormation does not allow either,";
                 return Err(invalid_yaml(alias, span.start.line()));
             }
+            // The other events, such as the start of a document, have no value.
             _ => continue,
         };
         match open_collections.last_mut() {
             Some(Collection { value: Value::Array(items), .. }) => items.push(value),
             Some(Collection { value: mapping, key, .. }) => mapping[key.take().unwrap_or_default()] = value,
+            // A value outside of all collections is the whole template. Further YAML documents are not read.
             None => return Ok(value.to_string().into_bytes()),
         }
     }
+    // The text has no value, for example because it has only comments.
     Ok(Vec::new())
 }
 
@@ -115,6 +118,7 @@ fn invalid_yaml(problem: &str, line: usize) -> Error {
 
 /// Returns the long name of the intrinsic function for which a tag such as `!Sub` stands.
 fn function_of_tag(tag: &Tag) -> Option<String> {
+    // YAML's own tags, such as `!!str`, are no functions.
     if tag.is_yaml_core_schema() {
         return None;
     }
