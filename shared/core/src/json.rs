@@ -210,6 +210,7 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
 }
 
 /// Whether an object holds only `"Enabled": false` and other such objects, as in `{"Logs": {"Enabled": false}}`. An empty object counts.
+/// AWS may return such an object for a feature that the template does not set, as with the `AIMLOptions` of a domain.
 pub fn is_switched_off(value: &Value) -> bool {
     let Value::Object(members) = value else { return false };
     members.iter().all(|(name, member)| match member {

@@ -54,6 +54,7 @@ impl ParameterStore {
         Self { config: super::retrying(config, region), region: region.clone() }
     }
 
+    /// Sends an action of Systems Manager, such as `GetParameter`, and parses its response.
     pub async fn call<T: DeserializeOwned>(&self, action: &str, input: &Value) -> Result<T, Failure> {
         let output =
             cdkd_http::json(&self.config, &self.region, "ssm", &format!("AmazonSSM.{action}"), input).await?;

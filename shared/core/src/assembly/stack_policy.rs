@@ -14,6 +14,7 @@ use crate::template::for_cloudformation::{StackProtection, is_being_adopted};
 /// Forbids CloudFormation to update any resource of a stack.
 pub const DENY_ALL: &str =
     r#"{"Statement":[{"Effect":"Deny","Action":"Update:*","Principal":"*","Resource":"*"}]}"#;
+/// Allows every update. It stands for "no policy", because CloudFormation cannot remove the policy of a stack.
 pub const ALLOW_ALL: &str =
     r#"{"Statement":[{"Effect":"Allow","Action":"Update:*","Principal":"*","Resource":"*"}]}"#;
 /// Lets an update change resources, also their metadata, but neither replace nor delete them.
@@ -136,7 +137,9 @@ fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
     let mut denied_ids = Vec::new();
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         let type_name = resource["Type"].as_str().unwrap_or_default();
-        if !actions.iter().all(|action| allows(&policy, action, logical_id, &type_name.into())) {
+        let is_any_denied =
+            actions.iter().any(|action| !allows(&policy, action, logical_id, &type_name.into()));
+        if is_any_denied {
             denied_ids.push(logical_id.clone());
         }
     }

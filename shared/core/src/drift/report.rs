@@ -446,12 +446,13 @@ fn write_paragraph(out: &mut String, text: &str) {
 /// Returns the line of the report for one difference.
 fn describe(difference: &Difference) -> String {
     let property = &difference.property;
+    // The secret behind a dynamic reference has a new value, which the resource has not got (see `rotation.rs`).
     if let Some(references) = references_in(difference) {
         return format!("{property}: does not have the current value of {references}");
     }
 
     match (&difference.before, &difference.now) {
-        // The value contains a secret, so neither side can be shown.
+        // Neither side can be shown. `MASK` stands for a deployed secret, and `HIDDEN` for a live text that may be one.
         (Some(before), Some(now)) if before == MASK && now == HIDDEN => {
             format!("{property}: differs {HIDDEN}")
         }

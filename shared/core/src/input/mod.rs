@@ -136,7 +136,8 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    /// Checks an object whose fields the form lists.
+    /// Checks an object whose fields the form lists. `parent` is its path, which is empty for the input itself. The
+    /// value of a known field without known subfields, such as `parameters`, may have any names, and is not searched.
     fn check_known_object(&mut self, parent: &str, object: &Value) {
         for (name, value) in non_null_fields(object) {
             let path = if parent.is_empty() { name.clone() } else { format!("{parent}.{name}") };

@@ -57,7 +57,8 @@ pub fn resources_to_read(record: &Record) -> Vec<Resource> {
     resources
 }
 
-/// Whether CloudFormation may write to a resource of a type when it imports it.
+/// Whether CloudFormation may write to a resource of a type when it imports it. That is assumed for each type with an
+/// update handler, except for nested stacks, types that cdkd deploys as parts, and those known to write nothing.
 pub fn import_may_write(type_name: &ResourceType) -> bool {
     let has_update_handler =
         schema::lookup(type_name).is_some_and(|schema| schema.provisionable() && schema.mutable());
@@ -88,8 +89,8 @@ impl ImportPlanner<'_> {
         let schema = schema::lookup(state.type_name()).unwrap_or_default();
         // Instances may refer to their single-resource stack (through which cdkd manages one resource) by its name, as
         // with `cfn-signal`. The release deletes that stack, so their user data changes.
-        let names_single_resource_stack = fixed_stack_name(state.type_name(), state.properties()).is_some();
-        if names_single_resource_stack {
+        let has_stack_with_fixed_name = fixed_stack_name(state.type_name(), state.properties()).is_some();
+        if has_stack_with_fixed_name {
             self.effects.new_user_data.push(logical_id.to_string());
         }
         self.check_user_data(logical_id, state, &schema);
@@ -108,7 +109,8 @@ impl ImportPlanner<'_> {
 
         // A property may have a *placeholder* instead of its real value: a mask, or a dynamic reference that
         // CloudFormation cannot resolve. In old records, a mask looks like asterisks that the app has written itself.
-        // So asterisks count as the app's own text if `app_texts` has asterisks too.
+        // So asterisks count as the app's own text if the parts of the template from which the property can come
+        // (`app_texts`) have asterisks too.
         let template = &self.template;
         let app_texts =
             json!([template["Resources"][logical_id.as_str()], template["Parameters"], template["Mappings"]]);
@@ -185,6 +187,7 @@ impl ImportPlanner<'_> {
         properties: &mut Value,
         name: &str,
     ) {
+        // The name comes from the record. The properties for the import may lack it, and then have no placeholder.
         if properties.get(name).is_none() {
             return;
         }
@@ -217,6 +220,7 @@ impl ImportPlanner<'_> {
     /// without rollback, and such an update cannot replace a resource.
     fn check_user_data(&mut self, logical_id: &ResourceAddress, state: &ResourceState, schema: &TypeSchema) {
         let Some(user_data) = state.properties()["UserData"].as_str() else { return };
+        // User data is normally in Base64. Any other text is searched as it is.
         let script = STANDARD.decode(user_data).unwrap_or_else(|_| user_data.into());
         let names_single_resource_stack = String::from_utf8_lossy(&script).contains(STACK_PREFIX);
 

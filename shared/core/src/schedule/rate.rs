@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub struct CallRate {
     /// A fixed upper limit of calls a second, which applies even if no call is throttled.
-    most: Option<f64>,
+    fixed_limit: Option<f64>,
     last_throttling: Option<Throttling>,
     /// The calls that the service has accepted within a second before now, by the times of their responses.
     accepted: VecDeque<Timestamp>,
@@ -38,8 +38,8 @@ const LOWEST: f64 = 0.5;
 
 impl CallRate {
     /// Creates a rate that never exceeds so many calls a second.
-    pub fn with_limit(most: Option<f64>) -> Self {
-        Self { most, ..Self::default() }
+    pub fn with_limit(fixed_limit: Option<f64>) -> Self {
+        Self { fixed_limit, ..Self::default() }
     }
 
     /// Returns `None` if a call may be made now, and counts it. Otherwise returns how long to wait. That reserves
@@ -85,13 +85,15 @@ impl CallRate {
 
     /// Returns how many calls a second the service gets now, if there is a limit.
     fn limit(&self, now: Timestamp) -> Option<f64> {
-        let Some(Throttling { at, rate: throttled_rate }) = self.last_throttling else { return self.most };
+        let Some(Throttling { at, rate: throttled_rate }) = self.last_throttling else {
+            return self.fixed_limit;
+        };
         let seconds = now.since(at).as_secs_f64();
 
         // The cubic curve starts at `DECREASE` below the throttled rate, is flat when it is back at that rate, and then rises above it.
         let seconds_to_return = (throttled_rate * DECREASE / GROWTH).cbrt();
         let rate = (throttled_rate + GROWTH * (seconds - seconds_to_return).powi(3)).max(LOWEST);
-        Some(self.most.map_or(rate, |most| rate.min(most)))
+        Some(self.fixed_limit.map_or(rate, |fixed_limit| rate.min(fixed_limit)))
     }
 }
 

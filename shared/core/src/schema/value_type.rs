@@ -15,7 +15,8 @@ use crate::value::strictly_equal;
 /// What a schema says about the type of the value at one place.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ValueType<'s> {
-    /// The text of the [`Shapes`](super::Shapes) to which the shape refers.
+    /// The text of the [`Shapes`](super::Shapes) to which the shape refers. It lists objects, separated by `;`, as in
+    /// `Enabled?,Rules[:1;Id,Days#`. A `Shape::Object` has a position in this list, and 0 is the resource itself.
     shapes: &'s str,
     shape: Shape<'s>,
 }
@@ -52,7 +53,7 @@ impl<'s> ValueType<'s> {
         let shape = match self.shape {
             Shape::Object(position) => {
                 let object = self.shapes.split(';').nth(position).unwrap_or_default();
-                // `*` is always the last member.
+                // `*` stands for all other names. It is always the last member, so an exact name is found first.
                 let found = members(object).find(|(known, _)| *known == name || *known == "*");
                 found.map_or(Shape::Open, |(_, shape)| Shape::parse(shape))
             }
@@ -90,6 +91,7 @@ impl<'s> ValueType<'s> {
                 };
                 members.len() == others.len() && members.iter().all(has_counterpart)
             }
+            // The shape is open, or a value does not have the form that the schema names.
             _ => strictly_equal(one, other),
         }
     }

@@ -116,12 +116,14 @@ impl Lookups {
     }
 
     /// Whether there is a result that the deploy of an earlier stack may change, such as the value of an SSM parameter.
-    /// Only the availability zones count as fixed.
+    /// Only the availability zones count as fixed. The plan of a whole run asks this to tell whether it is certain.
     pub fn has_changeable_results(&self) -> bool {
         self.answers.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
 
-    /// Whether an SSM parameter was asked for that a stack could write, whether it exists or not.
+    /// Whether an SSM parameter was asked for that a stack could write, whether it exists or not. A stack with such a
+    /// lookup makes no early creates. Unlike `has_changeable_results`, this ignores the parameters of AWS and of
+    /// `cdk bootstrap`.
     pub fn reads_writable_parameters(&self) -> bool {
         if self.answers.borrow().keys().any(Lookup::is_for_writable_parameter) {
             return true;

@@ -107,7 +107,8 @@ fn parse_sections(sections: Map<String, Value>, pseudo: &PseudoParameters) -> Op
 /// Evaluates an expression, and replaces each function call that fails by an unknown value.
 ///
 /// The items of a list and the fields of an object are evaluated one by one. So if one environment variable of a Lambda
-/// function cannot be evaluated, the other variables are still known.
+/// function cannot be evaluated, the other variables are still known. As in a deploy, an item or a field whose value is
+/// `AWS::NoValue` is left out.
 pub fn evaluate(expression: &Value, scope: &Scope<'_>) -> Node {
     match expression {
         Value::Array(items) => {

@@ -118,11 +118,13 @@ pub(super) fn include_downloads(
     Ok(if unread_urls.is_empty() { Included::Template(template) } else { Included::Missing(unread_urls) })
 }
 
-/// Returns a template as if the files that it still includes were empty.
+/// Returns a template as if the files that it still includes were empty. The assembly reader uses that to find the
+/// links between stacks before it has all files.
 pub(crate) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
     let Some(document) = parse_if_including(template) else { return Cow::Borrowed(template) };
     match replace_calls_in_template(document, &mut |_| Ok(Some(Object::new()))) {
         Ok(expanded) => Cow::Owned(expanded),
+        // Only the closure could fail, and it never does.
         Err(_) => Cow::Borrowed(template),
     }
 }

@@ -160,8 +160,8 @@ fn check_resource<'t>(
     }
 
     // The form of the properties is checked even if the resource does not exist, but then its references are not collected.
-    let here = here.key("Properties");
-    analyzer.visit_branch(is_deployed, |analyzer| analyze_properties(analyzer, resource, &here));
+    let properties_path = here.key("Properties");
+    analyzer.visit_branch(is_deployed, |analyzer| analyze_properties(analyzer, resource, &properties_path));
     if is_deployed {
         graph.add(template, scope.conditions, logical_id, &analyzer.references);
     }
@@ -173,7 +173,7 @@ fn check_resource<'t>(
         && let Some(properties) = resource.properties.as_object()
     {
         for (key, value) in properties {
-            collect_evaluation_errors(value, scope, &here.key(key), &mut errors);
+            collect_evaluation_errors(value, scope, &properties_path.key(key), &mut errors);
         }
     }
     errors
@@ -331,6 +331,7 @@ impl Resources for AttributeCheckingResources<'_> {
 /// handler, and those of a nested stack are its outputs. A type that cdkd deploys as parts of other types
 /// (`is_expanded`), such as `AWS::IAM::Policy`, is not checked either.
 fn schema_with_attributes(type_name: &ResourceType) -> Option<Cow<'static, schema::TypeSchema>> {
+    // The macro of SAM turns an `AWS::Serverless::Application` into a nested stack.
     let is_nested = [APPLICATION, NESTED].contains(&type_name.as_str());
     let has_other_attributes = is_nested || schema::is_custom(type_name) || schema::is_expanded(type_name);
     if has_other_attributes { None } else { schema::lookup(type_name) }

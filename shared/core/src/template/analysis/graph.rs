@@ -1,4 +1,6 @@
 //! Finds the dependencies between the resources of a template.
+//!
+//! `dependencies` returns them. `check.rs` fills a `Graph` of its own while it checks the resources, to find cycles.
 
 use indexmap::IndexMap;
 
@@ -63,6 +65,7 @@ impl<'t> Graph<'t> {
         references: &[&LogicalId],
     ) {
         let mut positions = Vec::new();
+        // The analyzer has already left out the references to resources whose condition is false.
         for target in references {
             positions.extend(template.resources.get_index_of(target.as_str()));
         }

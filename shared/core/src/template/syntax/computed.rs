@@ -147,6 +147,7 @@ impl Computation<'_> {
         resources_location: &TemplateLocation,
     ) {
         for ComputedPolicy { logical_id, attribute, mut expression } in policies {
+            // `at` sets the logical id of the location, and `down` extends its path.
             let at =
                 resources_location.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(attribute);
             self.compute_names(&mut expression, &at);
@@ -207,6 +208,7 @@ impl Computation<'_> {
             return;
         }
 
+        // Without a name, `evaluate_string` has added an error.
         let Some(name) = self.evaluate_string(&function, expression, &at) else { return };
         match call.get_mut(&function) {
             Some(Value::Array(name_and_attribute)) => name_and_attribute[0] = Value::String(name),
