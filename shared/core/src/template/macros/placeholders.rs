@@ -137,7 +137,7 @@ struct Placeholder {
 
 impl Placeholder {
     /// Whether `value` is a copy of this list parameter. A macro gets such a parameter as a list, so the placeholder
-    /// `cdkdvalue0x` comes back as `["cdkdvalue0x"]`. The second spelling of a list has two items, separated by a comma.
+    /// `cdkdvalue0x` comes back as `["cdkdvalue0x"]`. Its second spelling has two items, separated by a comma.
     fn is_copied_as_list(&self, value: &Value) -> bool {
         self.is_list && *value == self.text.split(',').collect::<Value>()
     }
