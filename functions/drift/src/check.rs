@@ -2,7 +2,8 @@
 //! for `finish`. If time runs out, it responds `more`, and the next invocation continues with the next stack.
 //!
 //! Each stack also has *observations*: what AWS returned for its resources at an earlier check. They reveal changes to
-//! properties that the template does not set, such as the timeout of a function that was left at its default.
+//! properties that the template does not set, such as the timeout of a function that was left at its default. Their
+//! type is `DriftBaseline`.
 //!
 //! The comparison takes no lock. It finds out afterwards whether a run has changed the stack meanwhile, and then
 //! reports the stack as *busy*. `reading.rs` reads and compares the single resources.
@@ -32,8 +33,8 @@ use crate::accept::accept;
 use crate::findings::{ReadOutcome, deleted};
 use crate::reading::StackReading;
 
-/// How long before its time limit an invocation begins no further stack.
-const MARGIN: Duration = Duration::from_secs(15);
+/// An invocation begins a further stack only if it has more than this time left.
+const MIN_TIME_FOR_STACK: Duration = Duration::from_secs(15);
 
 /// Checks as many of the batch's remaining stacks as the time allows.
 pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
@@ -54,7 +55,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     for (position, key) in stacks.iter().enumerate().skip(first_unchecked) {
         // Each invocation checks at least one stack, so that the batch finishes even with a short time limit.
         let may_postpone = position > first_unchecked;
-        if may_postpone && invocation.time_left(MARGIN).is_zero() {
+        if may_postpone && invocation.time_left(MIN_TIME_FOR_STACK).is_zero() {
             break;
         }
 
@@ -188,6 +189,7 @@ impl Checker<'_> {
                     new_observations.set_code_hash(resource, findings.code_hash);
                 }
                 ReadOutcome::NotCompared(entry) => {
+                    // The resource does not count as `compared`.
                     checked.not_compared.push(entry);
                     continue;
                 }

@@ -133,6 +133,7 @@ impl<'s> AwsHost<'s> {
             for (key, record) in invocation.state.records().read_all(batch.to_vec()).await {
                 match record {
                     Ok(record) => visit(&key, &record),
+                    // Only a record of a newer cdkd version is still visited. Any other error fails the search.
                     Err(error) => visit(&key, &owners::read_if_newer_version(invocation, &key, error).await?),
                 }
             }
@@ -149,6 +150,7 @@ impl<'s> AwsHost<'s> {
         // going away too. With `EveryRecord`, `Network` still counts as an owner, because it may retain its resources.
         match reach {
             Reach::StackCatalog => !self.is_destroyed_in_same_run(root),
+            // `Run` does not get here, because `visit_stacks_of_run` handles it.
             Reach::EveryRecord | Reach::Run => true,
         }
     }
@@ -317,6 +319,7 @@ impl Host for AwsHost<'_> {
                 }
             }
 
+            // A retry has the same stack, address and nonce, and so finds the same store.
             let store_name = attribute_store::new_store_name(&format!("{key} {address} {nonce}"));
             self.context.secrets.reader.conceal_probes(&probed, &store_name).await
         })

@@ -46,6 +46,7 @@ impl<'a> Sink<'a> {
         }
     }
 
+    /// Adds bytes to the object. After a failure, the caller has to call `give_up`, or the uploaded parts stay in S3.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Refusal> {
         while !bytes.is_empty() {
             let (fitting, rest) = bytes.split_at(bytes.len().min(PART - self.buffer.len()));

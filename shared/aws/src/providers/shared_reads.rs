@@ -36,6 +36,8 @@ impl SharedReads {
     ) -> Result<Value, E> {
         let began = self.tick();
         let shared = self.last_response(key);
+        // The lock is held during the request, so the other reads of this key wait here. An error is not shared: after
+        // one, the next read sends its own request.
         let mut last = shared.lock().await;
         if let Some(response) = last.as_ref()
             && response.sent > began

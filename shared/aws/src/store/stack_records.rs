@@ -43,7 +43,7 @@ pub struct StackRecordStore {
     pub has_failed_deploy: bool,
     /// Whether the records look as if somebody had overwritten one, or had deleted that of a nested stack. After
     /// `open`, the caller has to check that suspicion, as `Session::record` does. `open_checked` has checked it
-    /// already, and sets this to `false`.
+    /// already, and sets this to `false`. It has nothing to do with a doubtful resource.
     pub(super) is_doubtful: bool,
 }
 
@@ -226,6 +226,7 @@ impl StackRecordStore {
     /// Deletes the record of the stack at a path.
     async fn remove(&mut self, path: &StackPath) -> Result<()> {
         self.deleted_paths.insert(path.to_owned());
+        // A record that was neither read nor written has no `ETag`s, and nothing in S3 to delete.
         let Some(record_etags) = self.etags_by_path.remove(path) else { return Ok(()) };
         let key = self.key_of(path);
         let settings = &self.invocation.settings;
@@ -235,6 +236,7 @@ impl StackRecordStore {
         {
             return Err(state_conflict_error(&key));
         }
+        // As in `put`, a copy at the old location that somebody has changed is left alone, and is no conflict.
         if let Some(etag) = record_etags.legacy {
             store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
         }

@@ -80,6 +80,7 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> OrStop<Value> {
     create_unless_earlier_try_did(calls, name)?;
     calls.created_id = Some(name.to_owned());
 
+    // A repeated create sets all settings again. It recognizes its bucket by a mark among these tags.
     let tags = items(bucket, "Tags");
     if !tags.is_empty() {
         put_setting(calls, name, "PutBucketTagging", "Tagging", &json!({ "TagSet": tags }))?;
@@ -132,6 +133,7 @@ fn create_unless_earlier_try_did(calls: &mut Calls<'_>, name: &str) -> OrStop<()
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.is_repeat => Ok(()),
         Err(refusal) if refusal.code == "NoSuchTagSet" => Err(made_by_others()),
         Err(refusal) => Err(error_for_refused_read(name, refusal)),
+        // The bucket has tags. It is from an earlier try only if they include the mark of this create.
         Ok(tagging) => calls.must_be_from_earlier_try(&tagging["TagSet"]),
     }
 }

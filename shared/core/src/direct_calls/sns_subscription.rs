@@ -94,7 +94,7 @@ fn is_listed_by_topic(calls: &mut Calls<'_>, subscription: &Value, arn: &str) ->
     }
 }
 
-/// Returns the region of the topic.
+/// Returns the region of the topic, in which the existence check has to run. It may differ from that of the stack.
 pub(super) fn region(subscription: &Value) -> Option<Region> {
     Arn::parse(text(subscription, "TopicArn"))?.parsed_region()
 }
@@ -203,6 +203,7 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
         |attribute: &Value| attribute["key"] == "PendingConfirmation" && attribute["value"] == "true";
     if items(&response, "Attributes").iter().any(is_pending) {
         // An unconfirmed subscription cannot be deleted. SNS removes it by itself after 48 hours (requirement P20).
+        // The words "pending confirmation" match the `tolerated_refusal` of this type, so the delete only warns.
         let message = format!("the subscription {arn} is pending confirmation");
         return Err(refused("InvalidRequest", &message));
     }

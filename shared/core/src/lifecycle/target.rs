@@ -155,7 +155,8 @@ impl<'a> Target<'a> {
             .required_for(state)
     }
 
-    /// Builds a request for this resource. `then` are the changes of the record if the call succeeds.
+    /// Builds a request for this resource. `then` are the changes of the record if the call succeeds. The request does
+    /// not get the target's `wait`, which only `create.rs` adds.
     pub fn request(&self, operation: Operation, body: Value, then: Vec<Change>) -> Request {
         Request {
             body,
@@ -174,6 +175,7 @@ impl<'a> Target<'a> {
         // The template wants the resource, so it is no longer about to be moved to another stack, or to be deleted.
         state.cancel_departure();
         state.set_failed_delete(None);
+        // `undone_by` names a run whose rollback has dealt with the resource.
         state.change_cdkd_metadata(|metadata| metadata.undone_by.set(None));
         state.set_dependencies(&self.dependencies);
         state.set_deletion_policy(self.deletion_policy);
@@ -199,8 +201,8 @@ impl<'a> Target<'a> {
         forget_found_values(&mut state, &self.desired);
 
         if self.state_to_restore.is_none() {
-            // `HEAD` is the beginning of a dynamic reference. The flag says that these references come from the template. A scrub also
-            // writes references into a record, in the place of secrets that were stored in plain text.
+            // `references_are_sent` says that the dynamic references come from the template, and not from a scrub,
+            // which puts references in the place of plain-text secrets. `HEAD` is the beginning of a reference.
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
             state.change_cdkd_metadata(|metadata| {
                 metadata.references_are_sent.set(has_references.then_some(true));
@@ -223,7 +225,9 @@ impl<'a> Target<'a> {
         if let Some(restored) = self.state_to_restore {
             state.set_rank(restored.rank());
             let kept_by_aws = stack_plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
-            if before.stack().is_none() {
+            // `kept_by_aws` is what a patch cannot reset, which does not apply if CloudFormation has the resource.
+            let is_managed_by_cloudformation = before.stack().is_some();
+            if !is_managed_by_cloudformation {
                 state.change_cdkd_metadata(|metadata| metadata.residue.set_items(kept_by_aws));
             }
         }

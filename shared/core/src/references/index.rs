@@ -1,6 +1,12 @@
 //! The format of `exports.json`, which maps each export name of a region to its value and its *producer*, the stack
 //! that exports it. With this index, an `Fn::ImportValue` needs no search through the state records of all stacks.
 //!
+//! ```text
+//! {"indexVersion": 1, "region": "eu-west-1", "exports": {
+//!   "VpcId": {"value": "vpc-0a1b2c3d", "producerStack": "Network", "producerRegion": "eu-west-1"}
+//! }}
+//! ```
+//!
 //! The index is only a hint. An import is verified with the record of its producer, and a destroy does not
 //! use the index at all. It can be rebuilt from the records at any time.
 //!
@@ -186,7 +192,8 @@ impl Index {
         for (name, value) in &extract.exports {
             let owner = self.lookup(name).map(|entry| entry.producer);
             let takes_precedence = extract.says_exports && !extract.is_held_export(name);
-            if takes_precedence || owner.is_none_or(|owner| owner == *key) {
+            let is_free_or_own = owner.is_none_or(|owner| owner == *key);
+            if takes_precedence || is_free_or_own {
                 self.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag: None });
             }
         }
@@ -224,6 +231,7 @@ impl Index {
     fn has_entry(&self, name: &ExportName, entry: &StoredEntry) -> bool {
         let Some(own_entry) = self.exports.get(name) else { return false };
         let own_entry: &StoredEntry = own_entry;
+        // `==` depends on the order of the unknown fields, so entries that differ are compared again as JSON.
         own_entry == entry || strictly_equal(&json!(own_entry), &json!(entry))
     }
 }

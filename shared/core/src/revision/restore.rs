@@ -93,6 +93,7 @@ impl RestoredRecord {
             )));
         };
 
+        // The restored version overwrites the current record, so the resources that only that record has are forgotten.
         let mut forgotten = resources_only_in(lost.current_record(), Some(&record));
         // During an unfinished move, it is correct that two stacks have the same resource, so nothing is removed.
         if !record.has_unfinished_moves() {
@@ -112,7 +113,7 @@ impl RestoredRecord {
     /// because the next deploy could delete them.
     ///
     /// # Errors
-    /// Returns `InvalidState` if the record is damaged.
+    /// Returns `InvalidState` if the record is damaged, because a record that cannot be read cannot be accepted.
     pub fn by_accepting_current(
         lost: &LostRecord,
         is_in_other_stack: impl Fn(&ResourceState) -> bool,
@@ -132,6 +133,7 @@ impl RestoredRecord {
         }
         record.assign_to(&lost.key);
 
+        // The version that cdkd wrote last is given up, with the resources that only it has.
         let mut forgotten = resources_only_in(lost.restorable_version.as_ref(), Some(&record));
         forgotten.extend(foreign_resources);
         forgotten.sort();

@@ -92,6 +92,7 @@ pub(crate) fn is_plain_word_or_number(text: &str) -> bool {
     let text = text.as_bytes();
     let is_word = match text {
         [first, rest @ ..] => first.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_lowercase),
+        // An empty text is plain too, such as the part before the leading slash of a path.
         [] => true,
     };
     let is_in_capitals = text.iter().all(u8::is_ascii_uppercase);
@@ -120,6 +121,7 @@ fn is_vault_secret_id(key: &str, value: &str) -> bool {
 /// Whether a key ends in a word for a credential, apart from qualifiers. `DB_PASSWORD_PROD` does, and `PASSWORD_RESET_PAGE` does
 /// not.
 pub(super) fn ends_in_credential(key: &str) -> bool {
+    // `words` drops digits, so `b`, `base` and `v` also stand for endings such as `B64`, `BASE64` and `V2`.
     const QUALIFIERS: &str = "admin b base current dev development live new old plain previous primary prod production qa raw \
         readonly ro rw secondary stage staging string test text v value";
 
@@ -232,7 +234,8 @@ fn is_short_code(part: &str) -> bool {
     part.len() <= 3 || is_number_with_unit || unit == "xlarge"
 }
 
-/// Whether a part of a name is a number, or a word that ends in at most two digits.
+/// Whether a part of a name is a number, or a word that ends in at most two digits. It accepts more than
+/// `is_plain_word_or_number`, such as `admin1` and `OrderQueue`, and is used only for the parts of an address.
 fn is_word_or_number(part: &str) -> bool {
     const MAX_WORD_LENGTH: usize = 20;
 
@@ -277,7 +280,8 @@ pub(crate) fn is_address(value: &str) -> bool {
     has_plain_scheme && has_plain_path
 }
 
-/// Removes the query of a URL if it has only simple options, such as `?sslmode=require`.
+/// Removes the query of a URL if it has only simple options, such as `?sslmode=require`. Any other query may have a
+/// token. It stays, and `is_address` judges it as a part of the host or the path.
 fn without_simple_query(url: &str) -> &str {
     match url.split_once('?') {
         Some((without_query, query)) if query.split('&').all(is_simple_option) => without_query,

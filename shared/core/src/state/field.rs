@@ -63,6 +63,7 @@ impl<T> Field<T> {
     where
         T: Deserialize<'de>,
     {
+        // The default of a `Value` is `null`.
         Ok(Option::deserialize(deserializer)?.map_or_else(|| Self::Other(Box::default()), Self::Known))
     }
 }
@@ -112,6 +113,7 @@ impl<'de> Deserialize<'de> for Object {
 }
 
 /// A small object that is written back as it was read, until it is replaced. So `T` can be a plain struct with defaults.
+/// For example, a field that `T` does not know is missing from `value`, but stays in `json`, which is what is written.
 #[derive(Clone, Debug, PartialEq, Deref)]
 pub struct Verbatim<T> {
     #[deref]

@@ -26,6 +26,7 @@ pub struct Exposure {
     /// Whether a record has an export without a provenance, so that any resource may be its source. Every resource is
     /// then treated as exposed.
     is_unknown: bool,
+    /// The fingerprints of the resources that are known to be exposed.
     fingerprints: BTreeSet<String>,
 }
 
@@ -105,6 +106,7 @@ fn possibly_deletes(step: &Step) -> bool {
 }
 
 /// Returns the fingerprints of the recorded resources of the given `types`, except those at the `losing_addresses`.
+/// The caller passes the types of the deleted resources, so that no other fingerprints have to be computed.
 fn staying_fingerprints(
     record: &Record,
     losing_addresses: &BTreeSet<ResourceAddress>,
@@ -126,7 +128,8 @@ impl DeletedResources {
         Self::from_steps(steps.into_iter().filter(|step| certainly_deletes(step)), record)
     }
 
-    /// Does the same as `from_certain_deletes`, but only for exposed resources. `Exposure::mark` must have run on the steps.
+    /// Does the same as `from_certain_deletes`, but only for exposed resources. `Exposure::mark` must have run on the
+    /// steps. A possible replacement is left out, although `mark` has marked it too.
     pub fn exposed<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         Self::from_certain_deletes(steps.into_iter().filter(|step| step.is_exposed), record)
     }

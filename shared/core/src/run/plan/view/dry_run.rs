@@ -23,6 +23,7 @@ impl RunPlan<'_> {
     /// Returns the plan as a dry run of a deploy shows it, and the part of the verdict that belongs to no stack.
     pub fn with_verdict(mut self, mut verdict: Verdict, constructs: &Constructs) -> (Self, Objections) {
         for stack in &mut self.stacks {
+            // The verdict has what `prepare` would pass to this stack: its held exports, and its warnings.
             let prepared = verdict.stacks.remove(&id_in_run(stack.key())).unwrap_or_default();
             let plan = stack.plan_mut();
             plan.coordination.exports_kept_until_clean_up = prepared.held;
@@ -32,7 +33,7 @@ impl RunPlan<'_> {
         let mut objections = Objections { notices: verdict.notices, ..Objections::default() };
         // A follower that is not redeployed has no plan, so its warning is shown with the run.
         objections.warnings.extend(self.left_alone.values().flatten().cloned());
-        let hint_of_first = hint_for_all_consumers(&verdict.refusals);
+        let combined_hint = hint_for_all_consumers(&verdict.refusals);
 
         for Refusal { stack: key, error } in verdict.refusals {
             let mut cause = Cause::from(&constructs.locate(error));
@@ -49,7 +50,7 @@ impl RunPlan<'_> {
             }
         }
 
-        if let (Some(hint), Some(first)) = (hint_of_first, objections.refusals.first_mut()) {
+        if let (Some(hint), Some(first)) = (combined_hint, objections.refusals.first_mut()) {
             first.hint = Some(hint);
         }
         (self, objections)
@@ -65,6 +66,7 @@ fn hint_for_all_consumers(refusals: &[Refusal]) -> Option<String> {
     }
 
     let errors = refusals.iter().map(|refusal| refusal.error.clone()).filter(is_about_consumers);
+    // `combine_errors` returns its result as an `Err`.
     let combined = scan::combine_errors(errors.collect()).err()?;
     combined.hint_text().map(str::to_owned)
 }
