@@ -44,7 +44,8 @@ impl AssetStorage {
         Marker::parse(&object.body, region).map(Some)
     }
 
-    /// Whether the user has chosen to keep the storage of `cdk bootstrap` in a region. Returns `false` if the request fails.
+    /// Whether the user has chosen to keep the storage of `cdk bootstrap` in a region. This only suppresses a notice of
+    /// `rewrite-template`, so a failed request is no error and counts as `false`.
     pub async fn is_opted_out(&self, region: &Region) -> bool {
         matches!(
             self.aws.store.get(&self.settings.state_bucket, &marker::opt_out_key(region)).await,
@@ -86,7 +87,7 @@ impl AssetStorage {
     }
 
     /// Finds out which parts cdkd has created (requirement U2). Storage with a default name was created by cdkd, or by the
-    /// npm tool of the same name. Storage with another name has a tag if cdkd has created it.
+    /// npm tool of the same name. Storage with another name has the tag `cdkd:made-by` if cdkd has created it.
     pub async fn parts_created_by_cdkd(
         &self,
         region: &Region,

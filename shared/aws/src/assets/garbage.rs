@@ -94,6 +94,7 @@ impl GarbageStore {
     }
 
     /// Changes the marks of a region. `change` is called again with the new marks if another writer was faster.
+    /// Nothing is written if the marks stay the same.
     pub async fn change_marks(&self, region: &Region, mut change: impl FnMut(&mut Marks)) -> Result<()> {
         self.state
             .change_derived(&marks::object_key(region), async |body| {
@@ -137,8 +138,9 @@ impl GarbageStore {
         Ok(Some(used))
     }
 
-    /// Returns the hashes in the documents of the state bucket, or `None` if the time runs out. It reads only the documents that have
-    /// changed since the cache was written.
+    /// Returns the hashes in the documents of the state bucket, or `None` if the time runs out. The *cache* is an
+    /// object in the same bucket, which has the `ETag` and the hashes of each document. Only the documents that are new
+    /// or have changed since are read.
     async fn hashes_in_state(
         &self,
         listed: &[Listed],
@@ -205,6 +207,7 @@ impl GarbageStore {
             }
         }
 
+        // The key of a document without a name is the prefix that all documents of the run share.
         let folders =
             runs.iter().map(|run| RunFolder { bucket: self.runs_bucket(run), folder: run.document_key("") });
         Ok(Some(folders.collect()))

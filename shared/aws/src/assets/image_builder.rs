@@ -86,7 +86,8 @@ impl ImageBuilder {
         })
     }
 
-    /// Returns the latest builds, at most a hundred.
+    /// Returns the latest builds, at most a hundred. `publish-assets` looks among them for a build of the same image,
+    /// which an earlier invocation or another run has started, so that it need not start a second one.
     pub async fn latest_builds(&self) -> Result<Vec<Build>> {
         // The newest come first by default. CodeBuild refuses `sortOrder` for a project with more than a hundred builds.
         let input = json!({"projectName": self.project});
@@ -138,7 +139,9 @@ impl ImageBuilder {
     }
 }
 
-/// Returns the environment variables that tell a build what to do.
+/// Returns the environment variables that tell a build what to do. The project's buildspec in `infra/template.yaml`
+/// logs in to `CDKD_REGISTRIES`, and passes `CDKD_ARGUMENTS` to `docker buildx build`. For a variable of the type
+/// `SECRETS_MANAGER`, the value only names the secret, and CodeBuild reads it.
 fn environment_variables(image: &ImageToBuild<'_>) -> Vec<Value> {
     let arguments = json!(image.input.arguments).to_string();
     let registries = image.registries.join(" ");

@@ -28,13 +28,14 @@ impl<'a> UploadedZip<'a> {
     /// Opens the current version of the object. Returns `None` if it does not exist.
     pub async fn find(invocation: &'a Invocation, bucket: &str, key: &str) -> Result<Option<Self>> {
         let store = &invocation.aws.store;
-        // `TAIL` is the number of bytes that are read from the end.
+        // This asks for the last `TAIL` bytes. The same response has the `ETag` and the size of the whole object.
         if let Some((tail, etag, size)) = store.tail(bucket, key, TAIL).await? {
             let object = ZipObject { key: key.to_owned(), etag, size };
             return Self::with_tail(invocation, bucket, object, tail).await.map(Some);
         }
 
-        // A range request finds nothing if the object is missing, but also if it is empty.
+        // A range request finds nothing if the object is missing, but also if it is empty. An empty object goes on to
+        // `with_tail`, which refuses it as an invalid zip, so that it is not reported as missing.
         let Some(empty) = store.head(bucket, key).await? else { return Ok(None) };
         let object = ZipObject { key: key.to_owned(), etag: empty.etag, size: 0 };
         Self::with_tail(invocation, bucket, object, Vec::new()).await.map(Some)

@@ -19,7 +19,14 @@ use crate::clients;
 pub(crate) type Fields = BTreeMap<String, String>;
 
 /// Sends a `Describe` action, and reads all pages of the response. Returns the XML elements at `path`, such as `["vpcSet", "item"]`.
-/// `parameters` are those of the action, such as filters.
+/// `parameters` are those of the action, such as filters. With that path, this response gives one element, which has
+/// only the field `vpcId`:
+///
+/// ```text
+/// <DescribeVpcsResponse>
+///   <vpcSet><item><vpcId>vpc-1</vpcId><tagSet><item>…</item></tagSet></item></vpcSet>
+/// </DescribeVpcsResponse>
+/// ```
 ///
 /// Fails if EC2 refuses the request, and with `ServiceUnavailable` if it does not answer or the response cannot
 /// be parsed.
@@ -71,6 +78,8 @@ fn elements(xml: &[u8], path: &[&str]) -> Result<Vec<Fields>, Unreadable> {
     Ok(found)
 }
 
+/// Adds the elements at `path` below `value`. A missing element is `null` and an empty one is a string, so neither adds
+/// anything.
 fn collect_elements(value: &Value, path: &[&str], found: &mut Vec<Fields>) {
     if let Value::Array(items) = value {
         // `xml::read` has turned the `<item>` elements into an array, so the segment `item` of the path is skipped.

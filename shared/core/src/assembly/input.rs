@@ -33,7 +33,8 @@ use crate::text::one_line;
 ///
 /// This type dereferences to [`StartDeploy`], the input as it was written. A field that needs no parsing is declared
 /// only there: `input.options` is `input.given.options`. If both types have a field, the parsed one wins:
-/// `input.region` is a `Region`, and `input.given.region` is the text.
+/// `input.region` is a `Region`, and `input.given.region` is the text. The fields that `DeployRequest` has beside its
+/// `StartDeploy`, such as `keep_owners`, are copied here.
 #[derive(Clone, derive_more::Deref)]
 pub struct DeployInput {
     /// The input as it was written.
@@ -45,6 +46,7 @@ pub struct DeployInput {
     pub stacks: Vec<String>,
     /// The region for stacks that do not name one.
     pub region: Option<Region>,
+    /// The values for the parameters of the templates, by stack and parameter name.
     pub parameters: StackValues,
     /// The physical ids of existing resources that become part of the stacks, by stack and logical id. They come from
     /// the field `adopt` if that is an object. `"adopt": true` is [`AssemblySource::CloudFormation`] instead.
@@ -181,7 +183,8 @@ pub struct ScrubInput {
 pub struct DriftInput {
     /// The stacks to check. An empty list stands for all.
     pub selection: selection::Selection,
-    /// Whether the records are updated to the live state in AWS.
+    /// Whether the drifted properties are marked in the records, so that the next deploy reverts them. To *accept*
+    /// drift means to record it, not to keep it.
     pub accept: bool,
     /// Whether the run fails if anything has changed.
     pub fail: bool,
@@ -224,6 +227,8 @@ impl DeployInput {
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
         let (request, warnings) = read::<DeployRequest>(input, form)?;
+        // A `DeployRequest` is the whole input. `StartDeploy` has most fields, and the newer ones are beside it,
+        // because adding them would break the programs that build a `StartDeploy`.
         let given = request.start;
         check_options(&given.options)?;
         check_app(&given)?;
@@ -395,6 +400,7 @@ impl fmt::Display for Location {
 
 impl StackValues {
     /// Reads a field whose form is `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
+    /// `field` is its name in the input of a deploy, for errors. A stack or `Stack:Name` that is `null` is skipped.
     pub fn read(field: &str, given: &Map<String, Value>) -> Result<Self> {
         let mut values_by_stack: IndexMap<String, IndexMap<String, String>> = IndexMap::new();
         for (key, value) in given {

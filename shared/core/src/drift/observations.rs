@@ -39,7 +39,8 @@ pub fn folder(prefix: &str) -> String {
 /// The baseline of a stack, stored as `observed.json`: what AWS had for its resources and those of its nested stacks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DriftBaseline {
-    /// The keys come from `Resource::name`.
+    /// A key is the address of a resource, such as `Network~Vpc`. For a part, a space and the key of the part follow
+    /// (`Resource::name`).
     resources: BTreeMap<String, ResourceBaseline>,
 }
 
@@ -105,7 +106,7 @@ impl DriftBaseline {
         }
     }
 
-    /// Makes `model`, which is what AWS has now, the baseline of the resource.
+    /// Makes `model`, which is what AWS has now, the baseline of the resource. This forgets the hash of its code.
     pub fn set(&mut self, resource: &Resource, model: Value) {
         let baseline = ResourceBaseline {
             identifier: resource.identifier.clone(),

@@ -22,7 +22,7 @@ const LONGEST_VALUE: usize = 80;
 pub struct LiveSetting {
     /// The logical id and the property, such as `Jobs.VisibilityTimeout`.
     pub place: String,
-    /// The live value, in words.
+    /// The live value as JSON, shortened to `LONGEST_VALUE` characters. It is `gone` if AWS no longer has the value.
     pub value: String,
     /// Whether the setting stays until the next `cdk deploy`. Otherwise the release resets it.
     pub is_kept: bool,
@@ -54,7 +54,7 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Reads the effects from the metadata of an import template.
+    /// Reads the effects from the metadata of an import template. A release without effects stores no entry there.
     pub fn from_template(template: &Value) -> Self {
         Self::deserialize(&template["Metadata"][EFFECTS]).unwrap_or_default()
     }

@@ -79,7 +79,8 @@ pub struct ZipEntry {
     /// Whether the entry is a symbolic link. Then its content is the target (see
     /// [`super::path::link_target`]).
     pub link: bool,
-    /// The length of the path in the archive, in bytes.
+    /// The length of the path as the archive has it, in bytes. It may be longer than `path`, which is canonical and
+    /// lacks the top folder. `entry_range` needs it for the length of the local header.
     path_length: u64,
 }
 
@@ -87,7 +88,7 @@ pub struct ZipEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ZipIndex {
     entries: BTreeMap<String, ZipEntry>,
-    /// The entries of directories, whose paths end with a slash.
+    /// The entries of folders, whose paths end with a slash.
     folders: Vec<ZipEntry>,
     /// The offset of the central directory. All files lie before it.
     directory_offset: u64,
@@ -99,12 +100,12 @@ impl ZipIndex {
         self.entries.get(path)
     }
 
-    /// Returns all entries, sorted by their paths, without those of directories.
+    /// Returns all entries, sorted by their paths, without those of folders.
     pub fn entries(&self) -> impl Iterator<Item = &ZipEntry> {
         self.entries.values()
     }
 
-    /// Returns the entries of directories. Only the context of an image build needs them.
+    /// Returns the entries of folders. Only the context of an image build needs them.
     pub fn folders(&self) -> &[ZipEntry] {
         &self.folders
     }
@@ -354,7 +355,8 @@ fn check_no_path_below_a_file(entries: &BTreeMap<String, ZipEntry>) -> Result<()
     Ok(())
 }
 
-/// Makes all paths relative to the top folder if it contains everything and has the manifest.
+/// Makes all paths relative to the top folder if it contains everything and has the manifest. For example, somebody has
+/// zipped the folder `cdk.out` itself instead of its content.
 fn without_top_folder(index: ZipIndex) -> ZipIndex {
     let Some((top, _)) = index.entries.keys().next().and_then(|path| path.split_once('/')) else {
         return index;

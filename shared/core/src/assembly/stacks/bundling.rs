@@ -46,16 +46,17 @@ pub fn stacks_to_deploy(
     read_document: Documents<'_>,
 ) -> BTreeSet<usize> {
     let mut chosen = named_stacks(assembly, request);
+    // `--exclusively` leaves out the stacks on which the named ones depend.
     if request.exclusively {
         return chosen;
     }
 
     // Each round adds the dependencies in the manifests, and then the producers that only the templates show. The loop
     // ends when the templates add nothing, or when all stacks are chosen.
-    let mut previous_count = 0;
-    while chosen.len() > previous_count && chosen.len() < assembly.stacks.len() {
+    let mut count_before_producers = 0;
+    while chosen.len() > count_before_producers && chosen.len() < assembly.stacks.len() {
         chosen = with_dependencies(assembly, chosen);
-        previous_count = chosen.len();
+        count_before_producers = chosen.len();
         add_producers(assembly, request, &mut chosen, read_document);
     }
     chosen
@@ -104,6 +105,7 @@ fn add_producers(
             }
         }
 
+        // `request.account` stays the *home account*, which a stack gets if it names none.
         let account_request = Request { stacks: names, account, ..request.clone() };
         let selected =
             AssemblyReader::select_with_home_account(&request.account, account_request, read_document);

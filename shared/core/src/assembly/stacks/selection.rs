@@ -33,10 +33,11 @@ pub struct Selection {
     pub warnings: Vec<String>,
     /// All stacks that the app has in the account, also those that are not selected.
     pub stacks_of_app: BTreeSet<RecordKey>,
-    /// The construct paths of the stacks in `stacks_of_app`.
+    /// The construct paths of the stacks in `stacks_of_app`. A mapping file of `--moves` may name stacks by them.
     pub stack_paths: BTreeMap<RecordKey, String>,
     /// The stacks in `stacks_of_app` that are not selected, each with the folder of its stage, such as `assembly-Prod`. The
-    /// folder is empty for a stack outside of stages.
+    /// folder is empty for a stack outside of stages. With `--moves auto`, a stack is not pruned if its resources might
+    /// later move to a new stack among these.
     pub unselected: BTreeMap<RecordKey, String>,
     /// The exports of unselected stacks that the selected ones import, and that therefore have to exist already.
     pub expected_exports: BTreeSet<AppExport>,
@@ -72,7 +73,7 @@ pub struct SelectedStack {
     pub declares_topics: bool,
     /// The role that CloudFormation would use. It contains placeholders.
     pub execution_role: Option<String>,
-    /// The address to which the CDK CLI would upload the template. It contains placeholders.
+    /// The address to which the CDK CLI would upload the template. It contains placeholders. A deploy does not use it.
     pub template_url: Option<String>,
     /// The stacks of this selection that have to be deployed before this one. Indirect dependencies are left out: if
     /// `Web` needs `Api` and `Data`, and `Api` needs `Data`, `Web` lists only `Api`.
@@ -94,13 +95,15 @@ pub struct SelectedStack {
     pub do_not_refactor: Vec<ResourceAddress>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
-    /// The construct path of the stage, if the input names no stack in that stage. The CDK CLI would not deploy the stack then.
+    /// The construct path of the stage, if the input names no stack in that stage. The CDK CLI would not deploy the
+    /// stack then, so the plan shows the stage. For example, `Prod/Api` pulls in `Shared/Network`.
     pub unnamed_stage: Option<String>,
 }
 
 impl Selection {
     /// Groups the stacks into levels. Each stack is one level above the highest of those on which it depends.
-    /// Stacks in the same level can be deployed in any order.
+    /// Stacks in the same level can be deployed in any order. One pass suffices, because `stacks` has each stack after
+    /// its dependencies.
     pub fn levels(&self) -> Vec<Vec<&SelectedStack>> {
         let mut level_by_stack: BTreeMap<RecordKey, usize> = BTreeMap::new();
         let mut levels: Vec<Vec<&SelectedStack>> = Vec::new();

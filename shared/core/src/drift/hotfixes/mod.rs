@@ -106,7 +106,9 @@ impl<'p> PlannedUpdate<'p> {
             return updates;
         }
 
+        // An error only says why the resource cannot be compared, for example because it is a custom resource.
         for mut resource in readable_resources(&step.address, state).unwrap_or_default() {
+            // A part that the template removes is not updated, and so is skipped.
             let Some(before) = properties_of_part(step, &resource, state.properties()) else { continue };
             let Some(desired) = properties_of_part(step, &resource, &step.desired) else { continue };
             let sent = sent_properties(step, &resource, &before, &desired);
@@ -126,6 +128,8 @@ impl<'p> PlannedUpdate<'p> {
     /// Whether the update changes a setting, such as a function's timeout. New code is no setting. Neither is a value
     /// that only follows from another resource, such as the new version to which an alias points.
     fn changes_settings(&self) -> bool {
+        // A drift check has marked these properties in the record, so the update sends them even if the template is
+        // unchanged.
         let reverts_drift = self.state.changed_by_hand().next().is_some();
         if reverts_drift {
             return true;
@@ -133,7 +137,7 @@ impl<'p> PlannedUpdate<'p> {
 
         let type_name = &self.resource.type_name;
         let changes = differences_as(ValueType::for_resource(type_name), &self.before, &self.desired);
-        changes.iter().any(|change| !changes_code(type_name, change) && !only_passes_value_on(change))
+        changes.iter().any(|change| !changes_code(type_name, change) && !only_follows_other_resources(change))
     }
 
     /// Adds what the update overwrites in the `live` model. There is no model if the resource does not exist.
@@ -166,6 +170,8 @@ impl<'p> PlannedUpdate<'p> {
         hotfixes: &mut Hotfixes,
     ) {
         // In each difference, `before` is the deployed or desired value, and `now` is the one in AWS.
+        // For example, `Timeout` was deployed as 3 and is 30 in AWS. That is drift. It is overwritten if the update
+        // sends 10, but not if it sends 30, because `changes_by_update` then lacks it.
         let drift = all_differences(schema, &sides.deployed, &sides.live);
         let changes_by_update = all_differences(schema, &sides.desired, &sides.live);
 
@@ -195,6 +201,7 @@ impl<'p> PlannedUpdate<'p> {
             Sides { deployed: self.resource.deployed.clone(), desired: self.desired.clone(), live };
 
         for name in &self.sent {
+            // Of a list such as `Tags`, only the items that the update writes are compared (see `items.rs`).
             if let Some(written) = self.written_items(schema, name) {
                 for properties in [&mut sides.deployed, &mut sides.desired, &mut sides.live] {
                     written.remove_unwritten_items(properties);
@@ -258,8 +265,9 @@ fn changes_code(type_name: &str, change: &PlannedChange) -> bool {
     is_new_code(change) || facts(type_name).request.sent_only_if_changed.contains(&property)
 }
 
-/// Whether a text changes at most in the parts that are unknown until other resources are deployed.
-fn only_passes_value_on(change: &PlannedChange) -> bool {
+/// Whether a text changes at most in the parts that are unknown until other resources are deployed. For example, the
+/// `FunctionVersion` of an alias refers to a version that is yet to be created.
+fn only_follows_other_resources(change: &PlannedChange) -> bool {
     match (&change.before, &change.after) {
         (Some(Value::String(before)), Some(Value::String(after))) => Preview::parse(after).may_become(before),
         _ => false,

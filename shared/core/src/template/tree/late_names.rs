@@ -63,6 +63,9 @@ impl StackTree<'_> {
 
     /// Returns the export names of a stack that are function calls and that evaluate to plain text with `sources`.
     /// Literal names are left out, and so are names that still have an unknown part.
+    ///
+    /// This has no part in the linking. The caller passes the recorded values of the resources, to learn which late
+    /// names a deployed nested stack exports already.
     pub(crate) fn known_computed_export_names(
         &self,
         path: &StackPath,
