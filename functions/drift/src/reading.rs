@@ -40,7 +40,7 @@ const RECHECK_DELAY: Duration = Duration::from_secs(2);
 pub(crate) struct StackReading<'r> {
     pub checker: &'r Checker<'r>,
     pub record: &'r Record,
-    /// What AWS had at an earlier check.
+    /// What AWS had at an earlier check. The comparison uses it besides the recorded properties.
     pub observations: &'r DriftBaseline,
     /// Masks the secrets in everything that is read. It also knows the values that the secrets had before a rotation.
     pub secrets: StackSecrets,
@@ -148,12 +148,14 @@ impl<'r> StackReading<'r> {
             .map(|version| async move { self.compare_settings_of_version(version.as_ref()?).await });
         let setting_findings = concurrently(MAX_CONCURRENT_READS, reads).await;
 
+        // `versions` borrows `outcomes`, so the findings are added only after all three comparisons.
         add_to_outcomes(outcomes, secret_findings);
         add_to_outcomes(outcomes, code_findings);
         add_to_outcomes(outcomes, setting_findings);
     }
 
-    /// Returns an entry for each resource, which is `None` unless the resource is a Lambda version.
+    /// Returns an entry for each resource, which is `None` unless the resource is a Lambda version whose function has
+    /// not changed on record since the version was published.
     fn published_versions<'v>(
         &'v self,
         resources: &'v [Resource],

@@ -1,6 +1,8 @@
 //! Reads the stacks of a redeploy, which needs no cloud assembly. It uses each stack's *revision*, the templates and
 //! settings that cdkd stored with its last deploy. The input may name resources to *forget*: cdkd stops managing them
 //! without deleting them, so they are removed from the templates.
+//!
+//! `deployed` also calls `read_stack`, for the consumers that are redeployed to get new values.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
@@ -41,6 +43,7 @@ pub(crate) async fn read_stacks(
 
 /// Fails if a resource to forget was not found. Otherwise a mistyped name would silently have no effect.
 fn check_found(to_forget: &[String], forgotten: &[String], stacks: &Descriptions) -> Result<()> {
+    // These logical ids serve only to suggest a similar name.
     let sections = stacks.values().filter_map(|stack| stack.template["Resources"].as_object());
     let logical_ids: Vec<&String> = sections.flat_map(|resources| resources.keys()).collect();
 

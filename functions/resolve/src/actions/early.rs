@@ -17,6 +17,7 @@ use crate::write::{DeployIntent, Writer};
 pub(crate) struct EarlyResponse {
     /// Whether a round was planned. If not, the early creates are over, and the stack waits for its turn.
     planned: bool,
+    /// The stack with the digests of the documents that the round has written.
     stack: StackRef,
 }
 
@@ -74,11 +75,12 @@ pub(crate) async fn plan_round(
         let history_entry =
             StoredEntry::for_stack_plan(&config, &deployment.stack, deployment.planned.plan())?;
         early_start.keep_only_early_creates(&mut deployment);
+        // `before_turn` adds the names of the values that this stack in turn offers to later stacks.
         let planned = deployment.planned.before_turn(prepared_stack);
 
         // In the *handshake*, the stack writes into its state record which values it is about to import. The stacks of
         // the run matter there only for exports that are withdrawn, and a new stack withdraws none. So all stacks are
-        // passed, although `turn` leaves the unchanged stacks out.
+        // passed, although the handshake in the stack's turn gets only the changed ones.
         let intent = DeployIntent { planned: &planned, config: config.deploy()?.stack(&key)? };
         (_, stack) = Box::pin(writer.deploy_handshake(
             run,
@@ -95,6 +97,7 @@ pub(crate) async fn plan_round(
         plan = Some(PlanDocument::new(&run.execution, planned.into_plan(), no_outputs));
     }
 
+    // Rounds are numbered from 0, so the count of the earlier rounds is the number of this one.
     let round = EarlyPlan::count(&stack);
     let document = EarlyPlan {
         execution: run.execution.clone(),

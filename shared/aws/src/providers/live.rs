@@ -2,6 +2,9 @@
 //!
 //! Most types are read through Cloud Control. This module hides the exceptions: types that only their service's own API can read, and
 //! EventBridge schedules outside of the default group.
+//!
+//! The module also chooses the role with which the services' own APIs are called, for reads and for changes
+//! (`acting_service_apis` and `own_service_apis`).
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -141,19 +141,23 @@ fn borrow_loaded(read: &Result<Option<Loaded>>) -> Result<Option<&Loaded>> {
 /// search for consumers, because another run may have recorded an import in the meantime.
 pub struct View<'a> {
     invocation: &'a Invocation,
+    /// The indexes that were read. `None` means that the region has no usable index.
     indexes: RefCell<BTreeMap<Region, Option<Index>>>,
     records: RefCell<BTreeMap<RecordKey, RecordReadResult>>,
     extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     /// The extracts of records that somebody has deleted although their stacks are still deployed, by region.
     deleted_record_extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
+    /// The listing of the records and locks in the state bucket.
     catalog: OnceCell<StackCatalog>,
+    /// The locks that `read_unfamiliar_locks` has read. `None` means that a lock is gone since the listing.
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
     /// The current run, if CloudFormation may be asked for an export or output that no record has. The documents of the
     /// run cache the exports that CloudFormation has listed. With `None`, CloudFormation is never asked.
     cloudformation_fallback_run: Option<&'a Run>,
     /// If one command deploys to several accounts: the outputs that its deploy in another account creates or changes.
     pending_outputs: PendingOutputs,
-    /// Whether the other account is not deployed yet, so that the pending outputs are still unknown.
+    /// Whether the pending outputs count as unknown, which only `ahead_of_run` sets. Otherwise they are read from the
+    /// other account.
     are_pending_outputs_unknown: bool,
     /// The exports of CloudFormation in the regions for which it was asked.
     foreign_exports: RefCell<BTreeMap<Region, Rc<Lookup<Exports>>>>,
@@ -272,6 +276,7 @@ impl<'a> View<'a> {
             self.read_with_role_and_retry(own, role, source, &reads, imported).await?;
         }
 
+        // This fills the cache concurrently, so that the loop does not read the records one by one.
         self.load_records(plain_reads.iter().map(|read| read.source.clone()).collect()).await;
         for read in plain_reads {
             self.read_plain_output(own, read, imported).await?;
@@ -316,12 +321,14 @@ impl<'a> View<'a> {
 
         if let Some(found) = resolve::output(own, &read.source, &read.output, record)? {
             imported.outputs.insert(read.clone(), found);
-            // The source may be a stack that cdkd destroys at its expiry time.
+            // If cdkd destroys the source at its expiry time, the reader checks it again after it has recorded its
+            // read, because the destroy may begin in between.
             let last_deploy = record.and_then(Record::deploy);
             if last_deploy.is_some_and(|deploy| deploy.expires_at.is_some()) {
                 imported.expiring.insert(read.source.clone());
             }
         } else {
+            // The source has no record, so it may be a CloudFormation stack.
             let value = self.foreign_output(read).await?;
             imported.foreign_outputs.insert(read.clone(), value);
         }
@@ -348,8 +355,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Adds to `imported` the exports that CloudFormation has and that no record of the region has. Call it after
-    /// `scan_exports`, which finds out which names no record has.
+    /// Adds to `imported` the exports that CloudFormation has and that no record of the region has. If the index has
+    /// missed a name, call `scan_exports` first, which finds out which names no record has.
     ///
     /// Fails with an error for each name that is still missing. If CloudFormation may not be asked, all of them are.
     async fn import_foreign_exports(
@@ -479,6 +486,7 @@ impl<'a> View<'a> {
         reads: &[&OutputRead],
         imported: &mut Imported,
     ) -> Result<()> {
+        // All `reads` have the same role, which decides the account. So the first read stands for all of them.
         let Some(first_read) = reads.first() else { return Ok(()) };
         let is_in_other_account =
             first_read.other_account(self.invocation.settings.account.as_str()).is_some();
@@ -666,6 +674,7 @@ impl<'a> View<'a> {
     /// Returns the extracts of all records, with one element for each region. May update their cache in S3, `references.json`.
     pub async fn all_extracts(&self) -> Result<Vec<Rc<RegionReferences>>> {
         let all = self.catalog().await?.regions().into_iter().map(|region| async move {
+            // Extracts that the view has already do not refresh the cache, so a later call does not write it again.
             let is_first_use = !self.extracts.borrow().contains_key(region);
             let extracts = self.extracts_of(region).await?;
             if is_first_use {

@@ -148,7 +148,8 @@ impl CatalogStore {
             }
 
             for (stack, etag) in legacy_records {
-                // Only the record itself says in which region its stack is.
+                // Only the record itself says in which region its stack is. It is left out if it is gone, cannot be
+                // parsed or names no region, because it then has no key.
                 let Some(region) = self.state.records().region_of_legacy_record(&stack).await? else {
                     continue;
                 };
@@ -216,6 +217,7 @@ impl CatalogStore {
                 let mut to_retry = Vec::new();
                 while let Some((key, read)) = reads.next().await {
                     match read {
+                        // The record does not exist.
                         Ok(None) => {}
                         Ok(Some(Extract { etag, references })) => extracts.push((key, etag, Ok(references))),
                         Err(error) if error.kind() == Kind::Retryable && round < RETRY_ROUNDS => {
@@ -224,6 +226,7 @@ impl CatalogStore {
                         Err(error) => extracts.push((key, None, Err(error))),
                     }
                 }
+                // The stream borrows `keys`, which the next round replaces.
                 drop(reads);
 
                 if to_retry.is_empty() {
@@ -300,6 +303,9 @@ impl CatalogStore {
 
     /// Writes `references.json` if more than a tenth of the records had to be read, so that the next scan
     /// reads fewer. A failure is ignored. If another writer was faster, its document is as good.
+    ///
+    /// Unlike `update_references_cache`, it does not merge into the stored document, because `extracts` covers the
+    /// whole region.
     pub(crate) async fn refresh_cache_if_outdated(&self, extracts: &RegionReferences) {
         if extracts.uncached_count * 10 <= extracts.extracts.len() {
             return;

@@ -1,6 +1,9 @@
 //! The last check before a call is sent: no placeholder for a secret or an unknown value may reach AWS as literal text.
 //! That could happen if a template uses a secret as a JSON key, for example. `calls` runs the check for every call.
 //!
+//! Here a *placeholder* is anything that cdkd itself has put in place of a value: the numbered placeholder of a secret,
+//! a reference to an attribute store (where cdkd keeps secret attributes), a mask, or an unknown value.
+//!
 //! A dynamic reference that a template has as plain text is the user's own, and is sent unchanged (requirement S15).
 
 use crate::direct_calls::Operation;
@@ -14,7 +17,9 @@ use crate::value::{Node, Piece};
 
 /// Fails if the request would write a placeholder to AWS.
 pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
-    if !writes_placeholder(provider, request.operation, &request.placeholders.node(&request.body)) {
+    // `node` turns the numbered placeholders in values back into secrets. Those in keys remain.
+    let body = request.placeholders.node(&request.body);
+    if !writes_placeholder(provider, request.operation, &body) {
         return Ok(());
     }
 
@@ -37,13 +42,18 @@ fn writes_placeholder(provider: ProviderKind, operation: Operation, body: &Node)
         return writes_placeholder_to_temporary_stack(body);
     }
 
-    // Any other delete writes nothing, and has to work whatever the record contains. Of the request for a custom resource, only the
-    // new properties are checked, because the old ones come from the record too.
+    // Any other delete writes nothing, and has to work whatever the record contains.
+    if operation == Operation::Delete {
+        return false;
+    }
+
+    // Of the request for a custom resource, only the new properties are checked. The old ones come from the record.
     let written = body.pointer("/ResourceProperties").unwrap_or(body);
-    operation != Operation::Delete && contains_placeholder(written, provider)
+    contains_placeholder(written, provider)
 }
 
-/// Whether one of the two templates of a temporary stack would have a placeholder.
+/// Whether one of the two templates of a temporary stack would have a placeholder. The body has the properties for
+/// them as `{"Before": …, "Desired": …}`. For a delete, `Desired` is null.
 fn writes_placeholder_to_temporary_stack(body: &Node) -> bool {
     // The template that imports the resource may be written to AWS, even for a delete. It has the recorded properties
     // (`Before`), in which a secret is only the text of its reference. `lift` parses these references, and
@@ -58,7 +68,7 @@ fn writes_placeholder_to_temporary_stack(body: &Node) -> bool {
 }
 
 /// Whether a value has a placeholder that nothing will replace: in a key, in plain text, or for an unknown value.
-/// `store_named_in` finds a reference to an attribute store, where cdkd keeps the secret attributes of custom resources.
+/// `store_named_in` finds a reference to an attribute store.
 fn contains_placeholder(node: &Node, provider: ProviderKind) -> bool {
     match node {
         Node::Map(members) => members.iter().any(|(key, member)| {

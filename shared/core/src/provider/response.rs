@@ -44,11 +44,13 @@ pub enum Status {
 /// A call that was refused or not answered.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Refused {
+    /// The error code, such as `ValidationException`, which `Fault::from_code` reads.
     pub code: String,
     pub message: String,
     pub throttled: bool,
     /// Whether nobody knows if the call took effect, as after a lost response. If it is false, nothing has changed.
     pub unknown: bool,
+    /// The same failure as an error of cdkd, for a caller that only passes it on.
     pub error: Error,
 }
 
@@ -65,10 +67,11 @@ pub enum Fault {
     NotFound,
     /// Only a new resource can have the desired properties (requirement P22).
     NotUpdatable,
-    /// The update would have replaced the resource, and its intent denied that.
+    /// CloudFormation would have replaced the resource, and the stack policy denied that.
     ReplacementDenied,
     AlreadyExists,
-    /// The request is wrong, or the model to which AWS has applied it.
+    /// The request is invalid. For a patch, the cause may also be the resource's current properties, to which Cloud
+    /// Control has applied the patch.
     Invalid,
     Other,
 }

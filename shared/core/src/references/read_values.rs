@@ -3,6 +3,12 @@
 //!
 //! An output can have several values here, because a failed deploy may leave some resources with the old value and some
 //! with the new one. A value is added before its first use, and removed when all resources have the next one.
+//!
+//! The key is the id of a read, `{stack}/{region}/{output}`. After such a failed deploy, the field may look like this:
+//!
+//! ```text
+//! { "Data/us-east-1/TableName": ["3f2a9c0e5b7d1468", "a1c4e7f09b2d5836"] }
+//! ```
 
 use std::collections::BTreeSet;
 
@@ -48,7 +54,8 @@ impl Reads {
     }
 
     /// Whether this stack may have got one of the `sought_values` through `read`. `sought_values` maps the id of
-    /// a read ([`OutputRead::id`]) to the digests of values.
+    /// a read ([`OutputRead::id`]) to the digests of values. They are the `former_outputs` of moved resources, so a
+    /// match means that this stack may use a resource that another stack has now.
     pub fn may_have(&self, read: &OutputRead, sought_values: &ReadValues) -> bool {
         let id = read.id();
         let read_digests = self.read_values.get(&id);
@@ -87,6 +94,7 @@ pub(super) fn combine(record: &Record, now: &Reads, is_applied: bool) -> ReadVal
     let mut recorded_values = on_record(record);
     let mut combined_values = now.read_values.clone();
     for read in recorded_reads(record) {
+        // Each recorded read gets an entry, even an empty one. Without an entry, its value would count as unknown.
         let values = combined_values.entry(read.id()).or_default();
         if !is_applied {
             // If the record lists the read without digests, the stack has read a value that was not recorded.

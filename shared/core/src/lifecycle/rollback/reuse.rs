@@ -77,6 +77,7 @@ impl Deploy<'_> {
                 .rollback_resources
                 .and_then(|rollback_resources| rollback_resources.find_earlier(id, &record)),
         };
+        // The earlier resource is in use already, is gone or is not reusable, so the step goes on without it.
         let Some(earlier) = earlier else { return Ok(None) };
 
         let physical_id = earlier.state().id();
@@ -86,7 +87,7 @@ impl Deploy<'_> {
                 .await?
                 .map(|state| ReusableResource { state, pending: None }),
             Earlier::Pending(pending_address, state) => {
-                // This fails if exactly this resource has moved to another stack.
+                // This fails if exactly this resource has moved to another stack. The predicate exempts all others.
                 let is_other_resource = |other: &ResourceState| !other.has_same_id(state);
                 engine.check_departures(pending_address, &is_other_resource).await?;
                 engine.find_pending(target, &RecordedResource::pending(pending_address, state)).await?
@@ -156,6 +157,7 @@ impl Deploy<'_> {
         };
         let retained = self.engine.host.retained_resources().await?;
         let Some(version) = retained.into_iter().rfind(is_that_version) else { return Ok(None) };
+        // The history may list a version as retained although the record still has it.
         if is_on_record(&self.engine.record(), &version) {
             return Ok(None);
         }
@@ -202,6 +204,7 @@ impl Engine<'_> {
 
         for earlier in self.resources_of(target.address) {
             let state = &earlier.state;
+            // A tainted or unfinished resource is what a failed or interrupted create has left.
             let is_intact_pending_delete =
                 earlier.is_pending && earlier.taint().is_none() && !state.is_unfinished();
             if !is_intact_pending_delete || state.type_name() != target.type_name() || is_unfit(state) {
@@ -236,6 +239,7 @@ impl Engine<'_> {
     /// them since.
     async fn are_attachments_untouched(&self, target: &Target<'_>, retained: &ResourceState) -> Result<bool> {
         let wanted_attachments = attachments(target.type_name(), &target.desired);
+        // These are the attachments with the properties that the stack had given them when it retained the resource.
         let as_retained = identity::described(retained.type_name(), retained.properties());
 
         for part in self.physical_resources(target.address, retained) {
@@ -254,6 +258,7 @@ impl Engine<'_> {
                 return Ok(false);
             };
             self.host.recognize_secrets(retained).await;
+            // An attachment that is gone has no content of others that the reuse could overwrite.
             let Some(live) = self.read(retained, &part.type_name, &part.identifier).await? else { continue };
             let schema = schema::lookup(&part.type_name).unwrap_or_default();
             // `deployed` lists the properties that the stack has set, but that have another value in AWS now.
@@ -351,6 +356,7 @@ impl Engine<'_> {
 
         // A retained resource is not the remains of a failed create.
         let no_taint = None;
+        // `None` means that the tags show neither that the resource is this stack's, nor that it is foreign.
         Ok(match ownership_by_tags(&target.schema, state, no_taint, live, &self.key().stack) {
             Some(Ownership::Foreign(why)) => Some(why),
             None if needs_mark => {

@@ -73,6 +73,7 @@ impl Uses {
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
         for (user, producer) in edges.by_priority() {
+            // This also drops an edge from a stack to itself.
             if !uses.reaches(producer, user) {
                 uses.add_edge(user, producer);
             }
@@ -82,7 +83,8 @@ impl Uses {
         uses
     }
 
-    /// Adds edges that are not on record, unless they would close a cycle.
+    /// Adds edges that the records of the run do not show, such as a dependency that leads through a stack outside of
+    /// the run. They have the lowest priority: one that would close a cycle is ignored.
     #[must_use]
     pub fn with_edges(mut self, edges: impl IntoIterator<Item = Edge>) -> Self {
         for edge in edges {
@@ -97,7 +99,8 @@ impl Uses {
         self
     }
 
-    /// Returns the stacks of the run that use this one, and its rank.
+    /// Returns the stacks of the run that use this one directly, and its rank. A stack outside of the run has no users
+    /// and the rank 0.
     pub fn users_and_rank(&self, key: &RecordKey) -> (Vec<&RecordKey>, usize) {
         let Ok(stack_index) = self.stacks.binary_search(key) else { return (Vec::new(), 0) };
         (self.keys_at(&self.users[stack_index]), self.ranks[stack_index])
@@ -136,6 +139,7 @@ impl Uses {
     fn add_edge(&mut self, user: usize, producer: usize) {
         self.producers[user].insert(producer);
         self.users[producer].insert(user);
+        // The user reached the producer before, so the edge lets no stack reach more.
         if self.reaches(user, producer) {
             return;
         }
@@ -174,7 +178,7 @@ struct EdgesByKind {
     /// The user has a value of a resource of the producer, by whatever route. For example, it imports the name of a
     /// table from a third stack, which only passes the name on.
     used_values: IndexEdges,
-    /// The user is moving a resource to the producer.
+    /// The user is moving a resource to the producer, and has to give it up before the producer may delete it.
     moves: IndexEdges,
     /// The user reads an output of the producer with `Fn::GetStackOutput`.
     output_reads: IndexEdges,
@@ -230,7 +234,7 @@ impl EdgesByKind {
     fn add_moves(&mut self, stacks: &[RecordKey], user: usize, record: &Record, operation: RunOperation) {
         let region = stacks[user].region.as_str();
 
-        // The old stack of a move has to give up the resource before the new stack may delete it.
+        // A *departure* is a resource that is moving from this stack to `destination`.
         for (_, destination) in record.departures() {
             self.moves.extend(edge_to(stacks, user, destination.stack.as_str(), region));
         }
@@ -269,22 +273,22 @@ impl EdgesByKind {
         let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
 
         // First find the stack that has each resource, and each export name. Records refer to the resources of other
-        // stacks by *fingerprints*. `exposed` has the fingerprint of each resource to which an export of the stack has
-        // ever referred, even if the resource has moved away since. So the stack to which a resource has moved
-        // overwrites that entry in `owners`.
+        // stacks by *fingerprints*. `owners` is keyed by region and fingerprint, and `exporters` by region and name.
         let mut owners = BTreeMap::new();
         let mut exporters = BTreeMap::new();
         for &(stack_index, record) in records {
-            // These resources have come from another stack, and are not on their way to a further one.
-            let moved_in = record
-                .resource_states()
-                .chain(record.pending_resources())
-                .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
-
+            // `exposed` has each resource to which an export of the stack has ever referred, even if the resource has
+            // moved away since. So it never overwrites an owner.
             for exposed_resource in record.exposed() {
                 owners.entry((region(stack_index), exposed_resource)).or_insert(stack_index);
             }
 
+            // These resources have come from another stack, and are not on their way to a further one. This stack
+            // replaces the former stack as their owner.
+            let moved_in = record
+                .resource_states()
+                .chain(record.pending_resources())
+                .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
             owners
                 .extend(moved_in.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
             exporters.extend(

@@ -62,6 +62,7 @@ pub struct SourceStacks<'s> {
     pub records: Records,
     /// The deployed stacks whose templates have no resources any more. They are not in `selection`.
     pub emptied: Vec<SelectedStack>,
+    /// This is set only for a rollback. It names, among other things, the newer stacks that the rollback destroys.
     pub rollback: Option<RollbackStacks>,
 }
 
@@ -80,7 +81,7 @@ pub struct RunStacks {
 /// Returns `InvalidTemplate` for a deployed stack that has become empty and can neither be pruned nor move, the errors of the mapping
 /// of moves, and the error with which the revision of a follower could not be read.
 pub fn select_stacks(source: SourceStacks<'_>, deployed: &DeployedStacks<'_>) -> Result<RunStacks> {
-    let app_to_prune = source.app_to_prune();
+    let app_to_search = source.app_to_search();
     let consumers_follow = source.consumers_follow();
     let SourceStacks { input, account, selection, members, records, emptied, rollback } = source;
     let mut stacks = RunStacks { selection, members, records, inherited: InheritedParameters::new() };
@@ -91,7 +92,7 @@ pub fn select_stacks(source: SourceStacks<'_>, deployed: &DeployedStacks<'_>) ->
     if let Some(rollback) = rollback {
         stacks.apply_rollback(account, rollback)?;
     }
-    if let Some(app) = app_to_prune {
+    if let Some(app) = app_to_search {
         stacks.add_pruned(app, input, account, deployed)?;
     }
     stacks.add_emptied(&emptied, input, account, deployed)?;
@@ -107,7 +108,7 @@ pub fn select_stacks(source: SourceStacks<'_>, deployed: &DeployedStacks<'_>) ->
 impl<'s> SourceStacks<'s> {
     /// Whether the selection needs [`DeployedStacks::references`].
     pub fn needs_references(&self) -> bool {
-        self.app_to_prune().is_some() || self.consumers_follow()
+        self.app_to_search().is_some() || self.consumers_follow()
     }
 
     /// Returns the stacks whose records the selection needs as [`DeployedStacks::records`], because they may leave in this run.
@@ -118,7 +119,7 @@ impl<'s> SourceStacks<'s> {
             let moves = former::MovesOfRegion::new(region, &self.records, self.input, self.account)?;
             keys.extend(moves.sources(&self.selection).into_keys());
         }
-        if let Some(app) = self.app_to_prune() {
+        if let Some(app) = self.app_to_search() {
             keys.extend(pruned::candidates(app, &self.selection, references));
         }
 
@@ -133,16 +134,16 @@ impl<'s> SourceStacks<'s> {
 
         let mut search = FollowerSearch::new(&self.selection, &deployed.references);
         // The stacks that may leave are not in the selection yet, but their consumers may follow too.
-        let newer = self.rollback.iter().flat_map(|rollback| &rollback.stacks_to_destroy);
-        for key in deployed.records.keys().chain(newer.map(|(key, _)| key)) {
+        let destroyed_by_rollback = self.rollback.iter().flat_map(|rollback| &rollback.stacks_to_destroy);
+        for key in deployed.records.keys().chain(destroyed_by_rollback.map(|(key, _)| key)) {
             search.include_consumers_of(key.clone());
         }
         Some(search)
     }
 
-    /// Returns the name of the app, if the run has to look for the stacks that have left it. That does not mean that
-    /// they are destroyed, which only `--prune` does.
-    fn app_to_prune(&self) -> Option<&'s str> {
+    /// Returns the name of the app, if the run has to search for the stacks that have left it. Only `--prune` destroys
+    /// them.
+    fn app_to_search(&self) -> Option<&'s str> {
         let input = self.input;
         let deploys_app = matches!(input.source, AssemblySource::Upload(_)) && !input.options.publish_only;
         // A dry run lists such stacks, and `--moves auto` may recognize them under new names.

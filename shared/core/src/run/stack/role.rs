@@ -25,7 +25,8 @@ pub fn for_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleAr
 }
 
 /// Returns the role with which a run finishes the work of an earlier run. `has_open_calls` says whether that run has
-/// left AWS calls without a recorded outcome.
+/// left AWS calls without a recorded outcome. Only these calls need the role with which they were made, so without them
+/// an attempted role is not used.
 pub fn for_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
     let deploy = record.deploy()?;
     match deploy.attempt {
@@ -46,6 +47,7 @@ pub fn record_role_of_run(records: &mut StackRecords, role: Option<&RoleArn>, st
         return false;
     }
 
+    // `note_deploy` adds the `deploy` section, which has the role, if the record lacks it.
     let is_stored = records.stored(&StackPath::ROOT).is_some();
     note_deploy(&mut records.record, is_stored, stack_id);
     let record = &mut records.record;

@@ -29,12 +29,13 @@ pub fn exports_that_may_stay(
     let imported_by_leftovers: BTreeSet<ExportName> =
         stacks.iter().flat_map(UnplannedStack::imports_of_leftovers).collect();
 
-    let mut exports = Vec::new();
+    let mut names_by_stack = Vec::new();
     for stack in stacks {
         let key = stack.key();
         let already_retired = stack.record.retired_exports();
 
         let mut names = Vec::new();
+        // The exports of nested stacks count for their root stack.
         for (_, name) in dropped.iter().filter(|(owner, _)| root_stack_of(owner) == *key) {
             let may_be_retired = is_retiring_requested
                 || already_retired.contains_key(name)
@@ -44,9 +45,9 @@ pub fn exports_that_may_stay(
                 names.push(name.clone());
             }
         }
-        exports.push(names);
+        names_by_stack.push(names);
     }
-    exports
+    names_by_stack
 }
 
 /// Decides which exports are retired, and notes them in their stacks. Returns the retired exports of all stacks, as a
