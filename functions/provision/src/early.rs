@@ -59,6 +59,7 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     let margin = time_margin(invocation);
     let (config, plan) = futures::try_join!(documents.read::<RunConfig>(), documents.early_plan(&stack))?;
     let round = Round { invocation, run, plan, producers: RefCell::default(), next_step: Cell::new(None) };
+    // This becomes false only if the creates are unfinished. The invocation then does not wait for the producers.
     let mut are_creates_done = true;
     if !round.plan.ready.is_empty() {
         // If any earlier stack of the run has already failed, it rolls back without waiting for this stack. This stack
@@ -95,6 +96,7 @@ impl Round<'_> {
             // Only the stack's turn can follow the last round.
             self.next_step.set(Some(NextStep::Turn));
         } else if self.next_step.get().is_none() {
+            // After a timeout, `next_step` is still `None`, and the function is invoked again.
             let _in_time = system::timeout(self.invocation.time_left(margin), self.poll_until_over()).await;
         }
     }
@@ -179,6 +181,8 @@ pub(crate) struct Rollback {
     /// - `NotStarted`: a producer has failed, so the stack's turn has not come.
     /// - `RolledBack`: the stack's turn has come, and it has failed after its regular apply was planned.
     /// - `Failed`: the stack has failed before its regular apply was planned.
+    ///
+    /// `has_had_turn` also reads this field, to tell which plan has to be rolled back.
     state_on_success: UnfinishedState,
     /// Whether a later stack could not be rolled back, and so may still need this stack's resources. For example, `App`
     /// could not delete a security group that it has created early in the VPC of this stack.

@@ -67,6 +67,7 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
     let run_of_plan_machine = Run::from_execution(&payload.execution).filter(|run| run.dry_run);
     let forces_dry_run = run_of_plan_machine.is_some();
 
+    // If the input names a saved plan, the input that was stored with that plan is merged in.
     let (mut input_json, approved_plan) =
         saved_plan::complete_input(&invocation, payload.input, forces_dry_run).await?;
     let mut input = DeployInput::parse(&input_json)?;
@@ -110,6 +111,7 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
     }
 
     let selection = Box::pin(checked::select(&invocation, &run, &input, &origin)).await?;
+    // The input may name moved resources by their construct paths, which become logical ids here.
     Box::pin(moves::resolve_paths(&invocation, &mut input.moves, &selection)).await?;
 
     // Check the selected stacks, add the deployed stacks that have to join them, and write the documents of the run.
@@ -134,6 +136,7 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
 #[serde(rename_all = "camelCase")]
 struct Response {
     run: Run,
+    /// The stacks in the order of their deploy, each with the stacks that it has to wait for.
     levels: Vec<Vec<StackOfLevel>>,
     publish_only: bool,
     /// The CloudFormation stacks that an adoption deletes, or turns into proxy stacks, at its end.
@@ -147,7 +150,7 @@ struct Response {
 }
 
 impl Response {
-    /// Creates the response of a run that deploys no template.
+    /// Creates the response of a run that deploys no template, or that keeps the stacks of its first call.
     const fn without_stacks(run: Run, notices: Vec<String>, warnings: Vec<String>) -> Self {
         Self {
             run,

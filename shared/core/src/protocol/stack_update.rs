@@ -3,6 +3,9 @@
 //! cdkd imports the resource into a new CloudFormation stack, lets CloudFormation update or delete it, and then deletes that stack.
 //! The caller polls the status of the stack, and [`Stage::next`] says what to do about it.
 //!
+//! An update passes the stages `Changing` and `Changed`, and a delete passes `Importing` and `Deleting`. A failure
+//! leads to `Failed`. In each of the last stages, the stack is deleted.
+//!
 //! Source: AWS CloudFormation User Guide, "Stack status codes".
 
 use serde::{Deserialize, Serialize};
@@ -48,7 +51,8 @@ pub enum Action {
 }
 
 impl Stage {
-    /// Returns the stage in the form in which the journal stores it as a request token.
+    /// Returns the stage in the form in which the journal stores it as a request token. That is JSON, such as
+    /// `"changing"` or `{"failed":{"code":"NotUpdatable","message":"…"}}`.
     pub fn token(&self) -> String {
         json!(self).to_string()
     }
@@ -93,6 +97,7 @@ impl Stage {
         {
             code
         } else if status.starts_with("UPDATE_") {
+            // The update has begun, and was not rolled back completely.
             NOT_ROLLED_BACK.to_owned()
         } else {
             CANNOT_IMPORT.to_owned()

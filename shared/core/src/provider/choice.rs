@@ -84,7 +84,8 @@ fn is_managed_by_cloudformation(state: &ResourceState) -> bool {
     state.stack().is_some()
 }
 
-/// Returns the provider that a plan names for a resource that has no stack yet. Its single calls may still go directly to the service.
+/// Returns the provider that a plan names for a resource that CloudFormation does not manage yet. Its single calls may
+/// still go directly to the service.
 fn for_planned_resource(type_name: &ResourceType, properties: &Value) -> ProviderKind {
     if schema::is_custom(type_name) {
         ProviderKind::Custom
@@ -101,6 +102,8 @@ fn for_planned_resource(type_name: &ResourceType, properties: &Value) -> Provide
     }
 }
 
+/// Returns the provider of a resource on record. Unlike `for_planned_resource`, it never returns `Nested` or
+/// `Expansion`: a nested stack and a type that cdkd deploys in parts get `CloudControl`.
 fn for_existing_resource(state: &ResourceState) -> ProviderKind {
     // The record says whether the resource has a stack, and its type does not. cdkd would give some types a
     // single-resource stack, but another tool may have created the resource without one.
@@ -118,11 +121,12 @@ fn for_existing_resource(state: &ResourceState) -> ProviderKind {
 /// Returns the provider of one call. Some calls go to the service even if `routing.service_calls` is false, because
 /// Cloud Control cannot make them. An example is a delete with a final snapshot.
 fn for_call(routing: &Routing, call: ProviderCall<'_>) -> ProviderKind {
-    let has_stack = call.state.is_some_and(is_managed_by_cloudformation);
-    if schema::is_custom(call.type_name) && !has_stack {
+    let is_in_cloudformation = call.state.is_some_and(is_managed_by_cloudformation);
+    if schema::is_custom(call.type_name) && !is_in_cloudformation {
         return ProviderKind::Custom;
     }
 
+    // A body with an unknown value has no stored form, and counts as null here.
     let body = call.body.stored().unwrap_or_default();
     if call.is_delete_with_options(&body) || call.is_hidden_from_cloud_control() {
         return ProviderKind::Service;
@@ -130,7 +134,7 @@ fn for_call(routing: &Routing, call: ProviderCall<'_>) -> ProviderKind {
 
     let allows_service = routing.service_calls && !call.rules_out_direct_call(&body);
     let states = States::new(call.operation, body, call.state);
-    if has_stack || single_resource_stack::is_needed(call.type_name, &states.desired) {
+    if is_in_cloudformation || single_resource_stack::is_needed(call.type_name, &states.desired) {
         return ProviderKind::SingleResourceStack;
     }
 

@@ -11,8 +11,10 @@
 //! - `outputs` has the values of both outputs and exports.
 //! - `exportNames` says which keys of `outputs` are exports. A record below version 9 lacks this list (see
 //!   [`Record::lists_exports`]).
+//! - `claims` has the names that a run is about to export.
 //! - `withdrawing` has the withdrawn exports with their values. They cannot be imported.
-//! - `superseded` has earlier values of exports, such as the ARN of a replaced queue, that consumers may still use.
+//! - `superseded` has earlier values of exports, such as the ARN of a replaced queue, that consumers may still use. It
+//!   has a list for each export, as in `{"QueueArn": ["arn:aws:sqs:…:old"]}`.
 
 #[cfg(test)]
 mod interleaving_tests;
@@ -207,6 +209,7 @@ pub fn publish<'n>(
     let mut superseded = record.superseded();
 
     for name in held_exports {
+        // The deploy exports this name itself, so there is no old value to hold.
         if published.export_names.contains(name) {
             continue;
         }

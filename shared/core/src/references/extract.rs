@@ -69,9 +69,11 @@ pub struct RecordReferences {
     /// The resources that each exported value was computed from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub origins: Provenances,
-    /// The names that the stack owns, and that are not in `exports`, `withdrawing` or `claims`: export names without a recorded value.
+    /// The names that the stack owns, and that are not in `exports`, `withdrawing` or `claims`: export names without a
+    /// recorded value. `owns` reads them, so that no other stack takes such a name.
     pub others: Vec<ExportName>,
-    /// For each import, the [`digest`] of the value that the stack was deployed with, if that is known.
+    /// For each import, the [`digest`] of the value that the stack was deployed with, if that is known. The graph of
+    /// stacks (`render/graph`) reads it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub built_on: BTreeMap<ExportName, String>,
     /// The retired exports, which have left the template and stay for the stacks that already import them.
@@ -118,6 +120,7 @@ impl RecordReferences {
 
         // `others` gets the reserved names that `owns` would not find in another field.
         let mut others = record.reserved_names();
+        // For a record below version 9, `owns` does not look at `exports`.
         if record.lists_exports() {
             others.retain(|name| !exports.contains_key(name));
         }
@@ -251,6 +254,7 @@ impl References {
     }
 
     /// Returns the stacks that export a name which is not in `indexed`, the export names that `exports.json` has.
+    /// `rebuild-index` uses them to add the missing entries.
     pub fn unindexed(&self, region: &Region, indexed: &BTreeSet<String>) -> Vec<UnindexedRecord> {
         let mut unindexed_records = Vec::new();
 
@@ -285,7 +289,12 @@ impl References {
     }
 }
 
-/// The stored form of `references.json`.
+/// The stored form of `references.json`. In this sample, the extract is shortened:
+///
+/// ```text
+/// { "extractor": 1, "region": "us-east-1", "lastModified": …,
+///   "stacks": { "Network": { "etag": "…", "says": { "reads": { … }, "exports": { "VpcId": "vpc-0a1b" } } } } }
+/// ```
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document<'d> {

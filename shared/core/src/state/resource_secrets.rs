@@ -3,7 +3,8 @@
 //! A state record never has a secret in plain text. It has the *stored form*, such as `{{resolve:secretsmanager:db}}` or `***`, and
 //! *notes* that mark secrets which cannot be recognized from that text alone. Planning and provisioning use these methods to convert
 //! between the stored form and a [`Node`], in which secrets are values of their own kind.
-//! The notes are stored in the resource's field `metadata.cdkd.texts`.
+//! The notes are stored in the resource's field `metadata.cdkd.texts`, by JSON pointer. The module
+//! `secrets::placeholders` shows a sample.
 //!
 //! To *respell* a property is to change its stored form without changing its value. For example, the record has a
 //! password in plain text, and the new template has a dynamic reference to a secret with that same password. AWS needs
@@ -77,6 +78,7 @@ impl ResourceState {
     /// and so gets a new response. But the state to which this resource is rolled back still names the response from
     /// before the run.
     pub fn redirect_response(&mut self, earlier: &str, present: &str) {
+        // Only the notes name responses, so without notes there is nothing to redirect.
         let Some(notes) = &self.cdkd_metadata().texts else { return };
 
         // The notes name a response by a JSON string. Replacing it together with its quotes matches only whole strings.
@@ -148,6 +150,8 @@ impl ResourceState {
                 old.clone_from(new);
             }
         }
+        // This fails only if `source` has brought in a value that is not known yet. Such a value has no stored form, so
+        // the state stays as it is.
         let Ok((with_placeholders, placeholders)) = SecretPlaceholders::substitute(&properties) else {
             return;
         };
@@ -201,6 +205,7 @@ impl ResourceState {
 
         let mut state = self.clone();
         state.respell(&earlier.parsed_properties(), &plain_pointers, nonce);
+        // The restored properties leave the list of respelled ones, so only the others remain to be undone.
         state.change_cdkd_metadata(|metadata| {
             metadata.respelled_by.set((!secret_pointers.is_empty()).then(|| nonce.to_owned()));
             metadata.respelled.set_items(secret_pointers);

@@ -31,7 +31,9 @@ impl Engine<'_> {
         let Some(step) = self.step_refused_by_aws(plan, &error) else { return error };
 
         for Suspect { stack, id, state } in self.suspects(plan, step).await.into_iter().take(MAX_READS) {
-            if matches!(self.read(&state, state.type_name(), &self.identifier(&state)).await, Ok(None)) {
+            // A failed read is ignored, because it must not hide the error of the deploy.
+            let live = self.read(&state, state.type_name(), &self.identifier(&state)).await;
+            if matches!(live, Ok(None)) {
                 return error.hint(format!(
                     "`{id}` (`{}`) was deleted outside of cdkd: create it again with {}, and then deploy",
                     state.id(),
@@ -45,6 +47,7 @@ impl Engine<'_> {
     /// Returns the step that has failed with `error`, if the error comes from AWS.
     fn step_refused_by_aws<'p>(&self, plan: &'p Plan, error: &Error) -> Option<&'p Step> {
         let detail = |name: &str| error.details().get(name).and_then(|value| value.as_str());
+        // The error names its resource by the logical id, and by `nestedStack` unless it is in the root stack.
         let stack = detail("nestedStack").unwrap_or(self.key().stack.as_str());
         let failed_step = plan
             .applies
@@ -75,6 +78,8 @@ impl Engine<'_> {
         };
 
         visit(self.key(), &self.record());
+        // The other stacks of the run are searched only if this stack imports something. If they cannot be read, the
+        // suspects found so far remain.
         if !plan.imports.exports.is_empty()
             && let Err(error) = self.host.other_stacks(Reach::Run, &mut visit).await
         {

@@ -66,6 +66,7 @@ pub(super) struct Rollback<'r> {
     /// that error, so that the call is not repeated.
     failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// The errors of the resources that the latest pass of the restore could not bring back.
+    /// `may_have_freed_needed_name` decides from them whether a second pass may help.
     unrestored: RefCell<BTreeMap<ResourceAddress, Error>>,
 }
 
@@ -135,8 +136,8 @@ impl<'r> Rollback<'r> {
             return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
         }
 
-        // The delete of a `Custom::S3BucketNotifications` also removes what the others have set on the same bucket. So
-        // these write their settings again.
+        // The delete of a `Custom::S3BucketNotifications` also removes what other resources of that type have set on
+        // the same bucket. So these resources write their settings again.
         return_if_unfinished!(Box::pin(engine.write_shared_settings()).await?);
 
         // AWS may have deleted a retained resource together with its parent.
@@ -146,6 +147,7 @@ impl<'r> Rollback<'r> {
             }
         }
         errors.extend(self.differences(&errors));
+        // Unlike `Error::all`, `collect` returns a retryable error alone, so that the rollback is tried again.
         Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
     }
 
@@ -277,12 +279,14 @@ impl<'r> Rollback<'r> {
 
         // An earlier invocation may have retained a replacement, and died before it said so.
         let before = self.plan.step(address)?.before.as_ref();
-        let is_retained = |added: &&RecordedResource| {
+        // Such a replacement is not the remains of a failed create, its policy keeps it, and it is not the old
+        // resource.
+        let is_retained_replacement = |added: &&RecordedResource| {
             added.taint().is_none()
                 && !stack_plan::is_deleted_by_policy(&added.state)
                 && before.is_some_and(|old| !old.is_same_resource(&added.state))
         };
-        for added in self.added_deletes(address).iter().filter(is_retained) {
+        for added in self.added_deletes(address).iter().filter(is_retained_replacement) {
             for physical in engine.physical_resources(address, &added.state) {
                 engine.warn_that_it_stays(added, &physical, "its removal policy retains it");
             }
@@ -328,7 +332,8 @@ fn undoes_step(intent: &Intent, step: &Step) -> bool {
     false
 }
 
-/// Returns the property that generates a secret's value, if the run has changed it.
+/// Returns the property that generates a secret's value, if the rollback changes it back. The rollback leads from
+/// `current` to `before`, so `before` has the desired properties.
 fn changed_generator(before: &ResourceState, current: &ResourceState) -> Option<&'static str> {
     stack_plan::changed_generator(current.type_name(), current.properties(), before.properties())
 }
@@ -339,7 +344,8 @@ fn pending_delete_before_run<'p>(
     address: &ResourceAddress,
     state: &ResourceState,
 ) -> Option<&'p ResourceState> {
-    // A run that is itself a rollback may reuse a pending delete of another logical id.
+    // A run that is itself a rollback may reuse a pending delete of another logical id. So for a reused resource, the
+    // deletes of all logical ids are searched.
     let steps = plan.deletes.iter().filter(|step| step.address == address || is_reused(plan, address, state));
     steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(state))
 }

@@ -47,7 +47,8 @@ pub struct PlanDocument {
     pub kept: Vec<StackPath>,
     /// The removed exports that stay until the clean-up, because stacks that this run deploys later import them.
     pub held: Vec<ExportName>,
-    /// [`Coordination::exports_of_replaced`] and [`Coordination::steps_replacing_held`] in one list.
+    /// [`Coordination::exports_of_replaced`] and [`Coordination::steps_replacing_held`] in one list. It is not empty
+    /// if other stacks of the run may still use a resource that this stack replaces or deletes.
     pub replaced: Vec<String>,
     /// The values of exports that a consumer uses without knowing all resources that they name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -57,6 +58,7 @@ pub struct PlanDocument {
     pub inferred: Provenances,
     #[serde(default, rename = "restoredResponses", skip_serializing_if = "BTreeMap::is_empty")]
     pub restored_responses: RestoredResponses,
+    /// The resources that were moved into this stack: `moved_resources` in the plan.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moved: Vec<ResourceAddress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,6 +66,7 @@ pub struct PlanDocument {
     /// The exports that stay for their importers although the template no longer has them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
+    /// The retained resources that steps reuse instead of creating them.
     #[serde(default, rename = "undoneCreates", skip_serializing_if = "BTreeMap::is_empty")]
     pub reused: RetainedResources,
     #[serde(default, rename = "sparedLeftovers", skip_serializing_if = "crate::input::options::is_default")]
@@ -83,6 +86,7 @@ pub struct PlanDocument {
     /// get them from the app any more. `new` leaves the map empty, and `with_deleted_paths` fills it.
     #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_paths: BTreeMap<ResourceAddress, String>,
+    /// The counts of the steps. `new` computes them from the plan, so `into_plan` does not need them.
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (requirement E3). They are null for a
@@ -149,6 +153,8 @@ impl PlanDocument {
     /// Restores the plan. Its `change_likelihoods` are empty, because the document does not store them.
     pub fn into_plan(self) -> Plan {
         // `replaced` mixes two lists: a name is the id of a step if the plan has such a step, and otherwise an export.
+        // An export that has the name of a step lands in the wrong list. That does no harm, because `Coordination` only
+        // asks whether either list has an entry.
         let (step_ids, export_names): (Vec<String>, Vec<String>) =
             self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
         let coordination = Coordination {

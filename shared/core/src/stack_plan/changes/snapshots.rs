@@ -89,11 +89,14 @@ pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType)
 }
 
 /// Returns the ids of the snapshots on record that show an earlier state of their sources. A snapshot without a source
-/// digest is never among them.
+/// digest is never among them. Unlike `Capture::freshness`, this needs no template and no plan: it uses the recorded
+/// dependencies.
 pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     record.resource_states().filter(move |(_, state)| shows_earlier_state(state, record)).map(|(id, _)| id)
 }
 
+/// Whether the recorded source digest differs from the present one. Unlike with `Capture::is_current`, a snapshot whose
+/// sources are not on record does not count as outdated.
 fn shows_earlier_state(state: &ResourceState, record: &Record) -> bool {
     let Some(captured_digest) = state.cdkd_metadata().source_digest.get() else { return false };
     let needs = state.dependency_list();
@@ -125,7 +128,8 @@ pub fn current_snapshots_capturing(
     snapshots
 }
 
-/// Returns the function of a Lambda version, unless the function has changed since the version was published.
+/// Returns the function of a Lambda version, unless the function has changed since the version was published. Returns
+/// `None` for any other type.
 pub fn published_function<'r>(
     record: &'r Record,
     version: &ResourceAddress,
@@ -196,7 +200,8 @@ impl<'c> Capture<'c> {
 
     /// Whether a resource state is a part of what is captured, as a method is of its API.
     fn is_part(&self, state: &ResourceState) -> bool {
-        // `facts.parent` is the property in which both the snapshot and its parts name the subject, such as the id of the API.
+        // `facts.parent` is the property in which both the snapshot and its parts name the subject, such as the id of
+        // the API. A type without it has no parts.
         let has_same_parent = |name: &str| state.properties()[name] == self.properties[name];
         self.facts.sources.contains(&state.type_name().as_str())
             && self.facts.parent.is_some_and(has_same_parent)
@@ -419,6 +424,7 @@ impl<'c> Capture<'c> {
         let sources = self.sources(record);
         let (first_source, _) = sources.first()?;
 
+        // One outdated source decides at once. A doubtful one counts only if nothing else outdates the snapshot.
         let mut freshness = Freshness::Current;
         for step in steps {
             let is_source = sources.iter().any(|(id, _)| *id == step.id);
@@ -441,7 +447,8 @@ impl<'c> Capture<'c> {
         Some(freshness)
     }
 
-    /// Whether a step creates a further source, such as a new method of the API.
+    /// Whether a step creates a further source, such as a new method of the API. Unlike `is_part`, it does not compare
+    /// the parent: any new resource of a source type counts if the snapshot depends on it directly.
     fn adds_part(&self, step: &Step) -> bool {
         if step.before.is_some() || self.facts.parent.is_none() {
             return false;

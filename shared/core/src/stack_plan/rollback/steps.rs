@@ -67,6 +67,7 @@ pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddres
 }
 
 /// Returns the step for an address that has a resource in both records, or `None` if the run has left it as it was.
+/// `outdated` is the result of `outdated_responses`.
 fn step_for_existing(
     address: ResourceAddress,
     before: ResourceState,
@@ -226,6 +227,7 @@ fn awaited_steps(
 
     let mut awaited = Vec::new();
     for dependency in dependencies {
+        // If no step restores the dependency, there is nothing to wait for.
         let Some(its_dependencies) = all_dependencies.get(dependency) else { continue };
 
         // A half-deployed record mixes the dependencies of two templates. For example, `A` depends on `B` in the old

@@ -76,6 +76,7 @@ impl StackPlan {
     fn retired_user_of(&self, deleted: &DeletedResources) -> Option<(&ExportName, &ResourceAddress)> {
         for (export, kept_ids) in &self.plan().retired {
             for address in kept_ids {
+                // A resource that is only kept has no step, so this run leaves its reference as it is.
                 let has_step = self.plan().steps().any(|step| step.id == *address);
                 if !has_step && is_recorded_user(self.record(), address, deleted) {
                     return Some((export, address));
@@ -159,6 +160,7 @@ impl RunPlan<'_> {
     /// Returns a warning that names the dependent stacks outside of the run, if the plan [may break
     /// them](StackPlan::may_strand_dependents).
     pub(super) fn warning_of_dependents(&self, stack: &StackPlan, edges: &Edges) -> Option<String> {
+        // An `Order` edge is a dependency without an import or an output read, as from `addDependency`.
         let dependents = self.outside_dependents(stack.key(), edges, &[EdgeKind::Order]);
         (!dependents.is_empty() && stack.may_strand_dependents()).then(|| {
             format!(
