@@ -7,6 +7,8 @@
 //! A `SecretReader` is used in two steps. `read_secrets` fetches the values into a cache. `body` and `redact` use only
 //! that cache: `body` fails for a secret that has not been read, and `redact` does not remove it.
 //!
+//! `attribute_store.rs` and `comparison.rs` add further methods to `SecretReader`.
+//!
 //! This crate wipes a plaintext from memory as soon as it is no longer needed. It cannot wipe the copies that
 //! the SDK and the HTTP client make. The bodies of requests and responses, and the inputs from which they are
 //! made, are freed without being overwritten. They stay readable in the memory of the process until something
@@ -58,7 +60,8 @@ pub struct SecretReader {
     /// The region of the stack.
     region: Region,
     /// The names of the attribute stores in the record with which this reader was created. Such a store is a secret in
-    /// Secrets Manager in which cdkd keeps the secret attributes of one resource.
+    /// Secrets Manager in which cdkd keeps the secret attributes of one resource. `no_echo_attribute` reads these
+    /// stores in any run, because they belong to this stack.
     own_stores: BTreeSet<String>,
     /// The current run. A `NoEcho` attribute of another stack can be read only in the run that has received it.
     run: Run,
@@ -135,7 +138,8 @@ impl SecretReader {
         self.fetch_missing(secrets, &no_pinned_versions).await
     }
 
-    /// Reads secrets, and returns whether all of them could be read.
+    /// Reads secrets, and returns whether all of them could be read. If one cannot, others may be missing from the
+    /// cache too, because no further read starts after a failure.
     ///
     /// Fails only with a retryable error.
     pub async fn try_read<'s>(&self, secrets: impl IntoIterator<Item = &'s Secret>) -> Result<bool> {
@@ -437,7 +441,8 @@ impl SecretReader {
         if let Some(fetched) = by_reference.get(requested) {
             return Some(Rc::clone(fetched));
         }
-        // A read that asked for no version may have returned the requested one.
+        // `read_secrets` caches a value under a key without a version, and returns the version that it has got. `body`
+        // then asks for that version.
         let fetched = by_reference.get(&RequestedSecret::without_version(&requested.secret))?;
         if fetched.version == requested.version { Some(Rc::clone(fetched)) } else { None }
     }
@@ -672,7 +677,7 @@ impl LookupService {
     /// any.
     ///
     /// `provision` uses this instead of `look_up`. All other lookups, such as availability zones, have to be in its
-    /// plan already.
+    /// plan already. A missing SSM parameter is always an error here, even if `lookups` allows missing parameters.
     ///
     /// Fails as [`Self::look_up`], and with `InternalError` if the evaluation has asked for anything else.
     pub async fn look_up_references(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
@@ -719,6 +724,7 @@ impl LookupService {
             let resources = AccountResources::new(&self.aws.config, region);
             match lookup {
                 Lookup::Token(text) => self.ssm_reference(region, text).await,
+                // A template parameter of an SSM type has no dynamic reference, so errors show the name instead.
                 Lookup::Parameter(name) => self.ssm_parameter(region, name, name).await,
                 // `Fn::GetAZs` names its own region, which need not be the region of the stack.
                 Lookup::Zones(zones_region) => {

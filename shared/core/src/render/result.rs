@@ -34,6 +34,7 @@ pub struct ResultView {
     pub output: OutputView,
     /// The numbers of assets. They are set only if the run was asked to publish assets and nothing else.
     pub counts: AssetCounts,
+    /// What the dry run of a destroy has found.
     pub destroy: DestroyView,
 }
 
@@ -59,10 +60,12 @@ impl ResultView {
 /// Names the resources that a failed run has created, and that its rollback has retained. Steps with a warning of their own are
 /// left out.
 fn retained_by_rollback(stack: &StackResult) -> Vec<String> {
-    if stack.error.is_none() {
+    let has_failed = stack.error.is_some();
+    if !has_failed {
         return Vec::new();
     }
 
+    // Such a resource has two steps: the `Create` of the deploy, and the `Retain` of the rollback.
     let steps = stack.steps.as_deref().unwrap_or_default();
     let was_created_in_run =
         |id: &str| steps.iter().any(|step| step.operation == Work::Create && step.logical_id == id);
@@ -87,7 +90,9 @@ pub struct OutputView {
     pub outcome: Option<Outcome>,
     pub result: Option<String>,
     pub plan: Option<String>,
+    /// The id by which the plan of a dry run can be deployed.
     pub plan_id: Option<String>,
+    /// The errors that a real deploy would meet. Only the dry run of a deploy has them.
     pub refusals: Vec<Cause>,
     /// The report of a search for drift or secrets as JSON.
     pub report: Option<String>,
@@ -103,6 +108,7 @@ pub struct AssetCounts {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct DestroyView {
+    /// The errors in the order in which a real destroy would meet them.
     pub refusals: Vec<Cause>,
 }
 
@@ -110,7 +116,8 @@ pub struct DestroyView {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PlanView {
-    /// The construct paths of the resources that the plan deletes.
+    /// The construct paths of the resources that the plan deletes. The progress names resources by their paths, and
+    /// the app no longer has these resources.
     pub deleted_paths: BTreeMap<ResourceAddress, String>,
 }
 

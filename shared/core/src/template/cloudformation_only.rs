@@ -66,7 +66,8 @@ fn properties_and_macro_prefixes() -> impl Iterator<Item = (&'static str, &'stat
     resource_types::all().filter_map(|facts| facts.cloudformation.needed_macro)
 }
 
-/// Whether only a macro can carry out a property.
+/// Whether only a macro can carry out a property, such as `HostedRotationLambda`. Unlike `needed_macro`, this goes by
+/// the name alone, whatever the type of the resource is.
 pub(crate) fn is_for_macro(property: &str) -> bool {
     properties_and_macro_prefixes().any(|(macro_property, _)| macro_property == property)
 }
@@ -86,7 +87,10 @@ pub(super) fn needed_macro(
     sets_property.then_some((property, prefix))
 }
 
-/// Returns the logical id of a resource for which a macro makes a nested stack.
+/// Returns the logical id of the first resource that needs a macro, in the JSON of a template that is not parsed.
+///
+/// The provider asks this before it deletes a single-resource stack whose resource is to be retained. That delete would
+/// also delete what the macro has created, such as the Lambda function that rotates a secret.
 pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
     for (logical_id, resource) in template["Resources"].as_object()? {
         let type_name = resource["Type"].as_str().unwrap_or_default().into();
@@ -153,6 +157,8 @@ pub(super) fn copy_macros_into_properties(
 
 /// Copies the attributes that only CloudFormation carries out into the properties. `stack` is the name of the stack.
 pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId, Resource>, stack: &str) {
+    // This rewrites the `cfn-init` and `cfn-signal` commands in all resources. It returns the resources whose
+    // configuration these commands read, or which wait for their signals.
     let used_by_instances = instances::redirect_to_single_resource_stacks(resources, stack);
     for (id, resource) in resources {
         let is_used_by_instances = used_by_instances.contains(id);

@@ -334,7 +334,8 @@ impl<'t> StackTree<'t> {
         sources: ValueSources<'_>,
     ) -> Result<BoundParameters> {
         let parameters_property = self.property_of_stack_resource(path, "Parameters", sources)?;
-        let Node::Map(passed) = parameters_property.unwrap_or(Node::Map(IndexMap::new())) else {
+        let no_parameters = Node::Map(IndexMap::new());
+        let Node::Map(passed) = parameters_property.unwrap_or(no_parameters) else {
             let (parent, logical_id) = path.address().parts();
             let message = format!("the `Parameters` of nested stack `{logical_id}` must be an object");
             let location = TemplateLocation::stack(self.stack(&parent)?.key.stack.as_str()).at(logical_id);
@@ -394,7 +395,7 @@ impl<'t> StackTree<'t> {
         })?;
         let properties = self.scope(&path, sources, |scope| properties(&logical_id, resource, scope))?;
         let location = || stack.template.properties_location(&logical_id);
-        // The template itself is not nested too deeply, but the result of evaluated expressions can be.
+        // The JSON of the template is within the limit on depth, but evaluated expressions can make a value deeper.
         if properties.depth() > json::MAX_DEPTH {
             let message = json::too_deep("the value of `Properties`");
             return Err(Error::new(Code::InvalidTemplate, message).location(&location()));
@@ -444,6 +445,8 @@ impl<'t> StackTree<'t> {
         let Some(tags_property) = self.property_of_stack_resource(path, "Tags", sources)? else {
             return Ok(tags);
         };
+        // `preview` converts the property to JSON, with a mark in place of each unknown value. If `Tags` as a whole is
+        // unknown, it is no list, and the stack has only the tags of its parent.
         let Value::Array(own_tags) = tags_property.preview() else { return Ok(tags) };
         for tag in &own_tags {
             if let Some(name) = tag["Key"].as_str() {
@@ -521,6 +524,7 @@ impl<'t> StackTree<'t> {
             // Its outputs count as unknown.
             return Ok(unknown_until_created(&path.address(), Some(attribute)));
         };
+        // An attribute without the prefix gets the empty name, and so is reported as a missing output.
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
         match stack.template.outputs.get(name) {
             Some(output) if is_condition_met(output.condition.as_deref(), &stack.conditions) => {
@@ -532,6 +536,8 @@ impl<'t> StackTree<'t> {
 
     /// Evaluates the output `name` of the stack at a path. The value is unknown if the stack is not open. An output
     /// that does not exist, or whose condition is false, is an error.
+    ///
+    /// Unlike `outputs`, this evaluates no other output and no export name, and does not check references to assets.
     pub fn output_value(&self, path: &StackPath, name: &str, sources: ValueSources<'_>) -> Result<Node> {
         self.output_attribute(path, &format!("{OUTPUTS_PREFIX}{name}"), sources)
     }

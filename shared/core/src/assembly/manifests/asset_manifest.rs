@@ -1,5 +1,20 @@
 //! An asset manifest (`*.assets.json`) lists the files and images that templates refer to, and where they are
-//! to be published.
+//! to be published. This one has a single folder:
+//!
+//! ```text
+//! {
+//!   "version": "36.0.0",
+//!   "files": {
+//!     "4f6eb0fd": {
+//!       "source": {"path": "asset.4f6eb0fd", "packaging": "zip"},
+//!       "destinations": {"current_account-current_region": {"bucketName": "cdk-…", "objectKey": "4f6eb0fd.zip"}}
+//!     }
+//!   },
+//!   "dockerImages": {}
+//! }
+//! ```
+//!
+//! `AssetManifest::parse` reads that format. The serde derives of the types below do not, because their fields differ.
 //!
 //! A *canonical* path is relative to the root of the assembly, and has no `.` or `..`.
 
@@ -120,12 +135,13 @@ pub struct ImageDestination {
     pub access: Access,
 }
 
-/// In which region, and with which role, a destination is written.
+/// The region of a destination, and the role with which the CDK CLI would write to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
     /// The region of the destination. `None` means the region of the stack.
     pub region: Option<String>,
-    /// The ARN of the role that the CDK CLI would assume.
+    /// The ARN of the role that the CDK CLI would assume. cdkd takes only the account from it, to recognize a
+    /// destination in another account.
     pub role: Option<String>,
     pub external_id: Option<String>,
 }

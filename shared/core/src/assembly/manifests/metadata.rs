@@ -1,5 +1,12 @@
-//! Reads the metadata of a stack's artifact: the errors and warnings that constructs have left during synthesis, and the construct path
-//! and source position of each resource.
+//! Reads the metadata of a stack's artifact: the errors and warnings that constructs have left during synthesis, and
+//! the construct path and source position of each resource.
+//!
+//! The metadata is in the artifact in `manifest.json`, in a file that the artifact names, or in both. It has a list of
+//! entries for each construct:
+//!
+//! ```text
+//! {"/Api/Store/Resource": [{"type": "aws:cdk:logicalId", "data": "Store1D2A845B"}]}
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +45,8 @@ pub struct Metadata {
     /// The tags of the stack as pairs of key and value. CDK 1 wrote them here, before they became a property
     /// of the artifact.
     pub stack_tags: Vec<(String, String)>,
-    /// The paths of constructs with an asset of the legacy synthesizer, which writes no asset manifest.
+    /// The paths of constructs with an asset of the legacy synthesizer, which writes no asset manifest. cdkd does not
+    /// support such assets, and names these paths when it refuses the stack.
     pub legacy_assets: Vec<String>,
     /// The paths of the constructs by the logical ids of their resources. An id can have several paths, because the
     /// metadata also covers the nested stacks, which may use the same id.

@@ -54,7 +54,7 @@ pub struct DeclaredResource {
     pub id: ResourceAddress,
     /// The construct path, or else the stack and the id.
     pub name: String,
-    /// The templates of the whole app.
+    /// The templates of the whole app, because the properties of the resource may use values of other stacks.
     pub templates: Arc<[DeclaredTemplate]>,
     /// The index in `templates` of the template that declares the resource.
     pub template_index: usize,
@@ -125,7 +125,11 @@ struct Candidate {
     template_index: usize,
 }
 
-/// Returns the resources that are called `wanted`. If there are none, it returns those below the construct with that path.
+/// Returns the resources that are called `wanted`. If there are none, it returns those below the construct with that
+/// path.
+///
+/// A resource has four names: its construct path (`Api/Child/Handler`), its address (`Child~Handler886CB40B`), its
+/// logical id (`Handler886CB40B`), and its stack with its address (`Api/Child~Handler886CB40B`).
 fn matching_resources<'r>(
     resources: &'r [Candidate],
     templates: &[DeclaredTemplate],
@@ -178,11 +182,13 @@ fn resources_with_types(
     while let Some((stack_path, template_file)) = unread_templates.pop() {
         let bytes = read_required(read_file, &template_file)?;
         if stack_path.depth() < MAX_NESTING_DEPTH {
+            // The paths of nested templates are relative to the folder of the root template, at every depth.
             for (logical_id, file) in nested_template_paths(&bytes, folder(&artifact.template), &manifests)? {
                 unread_templates.push((stack_path.child(&logical_id), file));
             }
         }
 
+        // `in_stack` finds the construct path of each resource in this template.
         let constructs = in_stack([(&stack_path, bytes.as_slice())].into_iter(), &metadata);
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let document = without_loops(&document, stack).unwrap_or(document);
@@ -232,7 +238,8 @@ fn construct_path(
         return None;
     }
 
-    // If nested stacks use the same logical id, the metadata lists several paths. The shortest is that of the root stack's resource.
+    // If nested stacks use the same logical id, the metadata lists several paths, and `in_stack` has chosen none. The
+    // shortest is taken as that of the root stack's resource.
     let shortest_path = metadata.paths.get(logical_id)?.iter().min_by_key(|path| path.len())?;
     Some(without_default_child(shortest_path).to_owned())
 }

@@ -13,6 +13,8 @@
 //!   difference, nothing more is needed.
 //! - `repeated` comes from the first request once more. Whatever differs between `result` and `repeated` is *random*,
 //!   such as a timestamp. `Expansion::check_independence` refuses only differences that are not random.
+//!
+//! `confirmation.rs` makes the same comparison later, with the real values instead of the other placeholders.
 
 use std::sync::LazyLock;
 
@@ -73,6 +75,8 @@ impl Expansion {
 /// Returns the path of a value that depends on the parameters of the macros, or `None` if there is none.
 ///
 /// `result` and `repeated` come from two runs with the same parameter values, and `other` from a run with other values.
+/// These are other placeholders for `check_independence`, and the real values for `Confirmation::check`.
+///
 /// For example, if `Timeout` is 11, 11 and 85 in these runs, it depends on the parameters. A timestamp that differs in
 /// all three runs is random, and is ignored.
 ///
@@ -144,6 +148,9 @@ fn differs_beside_random_parts(result: &Value, repeated: &Value, other: &Value) 
 
 /// Returns the words of a text that two runs are unlikely to share by chance. Two random hexadecimal numbers may well
 /// share a few letters. So the letters a to f are cut from both ends of each word, and short words are left out.
+///
+/// For example, `small-7cafe1` gives only `small`. The word `cafe` consists of hexadecimal digits, so nothing of it is
+/// left. A real word may lose letters too, but its rest still occurs in every text that has the word.
 fn significant_words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphabetic())
         .map(|word| word.trim_matches(|letter: char| letter.is_ascii_hexdigit()))

@@ -1,6 +1,9 @@
 //! Evaluates the section `Outputs` (requirements T10, E7, E31).
 //!
-//! [`outputs`] evaluates the values and the export names. The other entry points only find out which resources the outputs refer to, with
+//! [`outputs`] evaluates the values and the export names. The analysis of a template also calls its parts,
+//! `evaluate_output` and `evaluate_export_name`.
+//!
+//! `exported_resources` and `Template::output_references` only find out which resources the outputs refer to. They use
 //! an `Analyzer`, which visits expressions without evaluating them.
 
 use std::collections::BTreeSet;
@@ -54,7 +57,8 @@ pub fn outputs(scope: &Scope<'_>) -> Result<IndexMap<String, OutputValue>> {
     Ok(values)
 }
 
-/// Returns the logical ids of the resources to which the exported outputs refer.
+/// Returns the logical ids of the resources to which the exported outputs refer. `Template::output_references` finds
+/// the same references, but lists them by output, and also covers the outputs that are not exported.
 pub(crate) fn exported_resources<'t>(
     template: &'t Template,
     conditions: &'t IndexMap<String, bool>,
@@ -98,6 +102,7 @@ pub(crate) fn evaluate_output(
     if plain_name.as_deref() == Some("") {
         return Err(invalid_template(format!("the export name of output `{name}` is empty")));
     }
+    // A name with a secret or an unknown part is not plain, so it gives no `export_name`. Only a secret gets a warning.
     let has_secret = evaluated_name.secrets().next().is_some();
     let masked_export_name = if has_secret { Some(mask_secrets(&evaluated_name)) } else { None };
     Ok(OutputValue { value: Node::Text(value), export_name: plain_name.map(Into::into), masked_export_name })
@@ -123,6 +128,8 @@ pub(crate) fn evaluate_export_name(
         invalid_template(format!("the export name of output `{name}` must be a string, not {}", kind(&node)))
     })?;
     match text.unknown() {
+        // `Parameter` is a `{{resolve:ssm:…}}` that has not been looked up. `Unwritten` is an SSM parameter that an
+        // earlier stack of the run may still write.
         Some(reason @ (Reason::Parameter { .. } | Reason::Unwritten { .. })) => {
             let message =
                 format!("the export name of output `{name}` must be known before the deploy; it is {reason}");
