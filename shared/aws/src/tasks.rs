@@ -52,6 +52,7 @@ async fn run_while<F: Future>(
     };
 
     drive(limit, &mut next_task).await;
+    // Each task that was started has ended and filled its slot, so no result is dropped here.
     results.take().into_iter().map_while(|result| result).collect()
 }
 

@@ -118,12 +118,12 @@ impl ResourceState {
         self.cloud_control_parts().into_iter().map(|(type_name, id)| (type_name.into(), id.into())).collect()
     }
 
-    /// Returns [`Self::dependency_list`] as texts.
+    /// Returns [`Self::depends_on`] as a list of owned texts.
     pub fn dependencies(&self) -> Vec<String> {
         self.depends_on().map(String::from).collect()
     }
 
-    /// Returns [`Self::depends_on`] as texts.
+    /// Returns [`Self::depends_on`] as borrowed texts.
     pub fn dependency_ids(&self) -> impl Iterator<Item = &str> {
         self.depends_on().map(ResourceAddress::as_str)
     }

@@ -78,7 +78,7 @@ impl<'a> Repository<'a> {
     }
 
     /// Whether the repository has the resource tag that says that cdkd has created it. Returns false if it does not
-    /// exist.
+    /// exist. A repository with a name other than the default one counts as cdkd's own only if it has that tag.
     pub(crate) async fn is_tagged(&self) -> Result<bool> {
         let response = self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await;
         let tags = self.none_if_code(response, NOT_FOUND, "read the tags of")?.and_then(|found| found.tags);
@@ -105,7 +105,7 @@ impl<'a> Repository<'a> {
                 .send()
                 .await;
             if self.none_if_code(response, "RepositoryAlreadyExistsException", "make")?.is_none() {
-                // Another bootstrap has created it at the same time.
+                // Another bootstrap has created it at the same time, and goes on to set its policy.
                 return Ok(false);
             }
             self.let_services_pull().await?;
@@ -244,6 +244,7 @@ impl<'a> Repository<'a> {
             for failure in response.failures.unwrap_or_default() {
                 let id = failure.image_id.unwrap_or_else(|| ImageIdentifier::builder().build());
                 match failure.failure_code {
+                    // The image is already gone, which is the goal.
                     Some(ImageFailureCode::ImageNotFound) => {}
                     Some(ImageFailureCode::ImageReferencedByManifestList) => {
                         kept_by_index.extend(id.image_digest.map(|digest| format!("{}@{digest}", self.name)));

@@ -5,6 +5,13 @@
 //! - OCI image layout: `index.json` names manifests, and every file is below `blobs/sha256/` under its digest.
 //! - `docker save` before version 25, and some build tools: `manifest.json` names the configuration and the layers.
 //!
+//! ```text
+//! index.json     {"manifests": [{"mediaType": "…", "digest": "sha256:4f6e…", "size": 481}]}
+//! manifest.json  [{"Config": "9c7a….json", "Layers": ["b1d0…/layer.tar"]}]
+//! ```
+//!
+//! If an archive has both files, only `index.json` is read.
+//!
 //! A layer that is not compressed is compressed before it is published, as `docker push` does. That changes the digest
 //! of the layer, so each manifest that refers to the layer is written anew. An index is also written anew if it lists
 //! manifests that the archive lacks. All other manifests stay byte for byte as they are, so that they keep their
@@ -51,7 +58,7 @@ const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
 /// Finds the files in an archive.
 ///
-/// The caller fetches the bytes that the scan [wants](Self::wanted) and [supplies](Self::supply) them, until it wants no
+/// The caller fetches the bytes that `wanted_range` names and [supplies](Self::supply) them, until the scan wants no
 /// more. The ranges follow each other, so the archive may also be a stream.
 #[derive(Debug)]
 pub struct Scan {
@@ -236,6 +243,7 @@ impl Scan {
         let kind = header.entry_type();
         let is_extension = is_extension_header(kind);
         let size_in_header = header.entry_size().map_err(|_| not_a_tar_error())?;
+        // Several extension headers may precede one entry. An overriding size is meant for that entry, not for them.
         let size = if is_extension { size_in_header } else { self.overrides.size.unwrap_or(size_in_header) };
         let content_start = header_offset + TAR_BLOCK_SIZE;
         let content = content_start..content_start.checked_add(size).ok_or_else(not_a_tar_error)?;
@@ -268,6 +276,7 @@ impl Scan {
         if kind.is_file() || kind.is_contiguous() {
             return Ok(NextRead::Beginning { name, content });
         }
+        // Any other entry, such as a folder, is no part of an image.
         Ok(NextRead::Header(next_header_offset(&content)))
     }
 
@@ -367,7 +376,8 @@ impl Scan {
         }
 
         // `docker save` exports only the platforms that the machine has. For example, the index lists `amd64` and
-        // `arm64`, but the archive has only `amd64`. That single image is then published without the index.
+        // `arm64`, but the archive has only `amd64`. That single image is then published without the index. An
+        // attestation does not count as an image, so an index of which only attestations are present gives `None`.
         let lacks_children = present_children.len() < children.len();
         if lacks_children && runnable_positions.len() <= 1 {
             let only_image =

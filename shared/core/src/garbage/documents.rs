@@ -47,7 +47,7 @@ impl StateObject {
         }
 
         if let Some(queue_entry) = key.strip_prefix("cdkd-line/") {
-            // The file of a queue entry is named after the ARN of its execution.
+            // The key of a queue entry is `cdkd-line/{prefix}/{time}/{ARN of the execution}.json`.
             let file_name = queue_entry.rsplit('/').next()?;
             let execution = file_name.strip_suffix(".json")?;
             return Run::from_execution(execution).map(Self::Waiting);
@@ -61,7 +61,8 @@ impl StateObject {
     }
 }
 
-/// Returns the hashes in a document. Every document except a text or HTML report must be a JSON object.
+/// Returns the hashes in a document of the state bucket, or in an object from the folder of an active run. Such a
+/// folder may also have text or HTML reports. Everything else must be a JSON object.
 ///
 /// Fails with `InvalidState` if the document cannot be parsed, because it may have lost references to assets.
 #[expect(clippy::zero_sized_map_values, reason = "only the form of the document matters")]
@@ -104,7 +105,11 @@ struct ReadDocument {
     hashes: Box<[ShortHash]>,
 }
 
-/// The JSON form of [`HashesByDocument`].
+/// The JSON form of [`HashesByDocument`]:
+///
+/// ```text
+/// {"reader": 1, "documents": {"cdkd/Api/eu-west-1/state.json": ["<ETag>", "<hashes in Base64>"]}}
+/// ```
 #[derive(Serialize, Deserialize)]
 struct StoredCache {
     /// The [`CACHE_VERSION`] with which the hashes were found.
@@ -123,6 +128,7 @@ impl HashesByDocument {
 
         let mut documents = BTreeMap::new();
         for (key, (etag, encoded)) in stored.documents {
+            // A damaged entry is left out, so its document is read again.
             if let Some(hashes) = decode_hashes(&encoded) {
                 documents.insert(key, ReadDocument { etag, hashes });
             }

@@ -12,8 +12,8 @@ use crate::json::scalar;
 
 /// The path of a property from the properties of the resource, such as `Code/ZipFile` or `Rules/*/Id`.
 ///
-/// `*` stands for every item of a list and every value of a map. Some schemas omit it. Therefore a path also
-/// continues in every item if it meets a list where it has a name.
+/// `*` stands for every item of a list and every value of a map. Some schemas omit it for lists. So if `Rules` is a
+/// list, `Rules/Id` names the same values as `Rules/*/Id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PropertyPath(Vec<String>);
 
@@ -44,7 +44,8 @@ impl PropertyPath {
         self.0.first().map_or("", String::as_str)
     }
 
-    /// Whether `other` is this path or lies below it. `*` matches any segment, including an index.
+    /// Whether `other` is this path or lies below it. `*` matches any segment, including an index. This compares
+    /// only the segments, so `Rules/Id` does not cover `Rules/0/Id`.
     pub fn covers(&self, other: &Self) -> bool {
         self.0.len() <= other.0.len() && self.touches(other)
     }
@@ -135,6 +136,7 @@ fn differs(path: &[String], value_type: ValueType<'_>, old: Option<&Value>, new:
             (old, new) => old.is_some() != new.is_some(),
         };
     };
+    // The form of the old value decides how the path goes on, or that of the new value if there is no old one.
     let Some(present) = old.or(new) else { return false };
     match present {
         Value::Array(_) => {

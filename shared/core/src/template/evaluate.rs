@@ -68,7 +68,8 @@ fn eval_call(name: &str, argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> 
 }
 
 /// Evaluates all function calls in an expression and adds their errors to `errors`. Unlike [`eval`], it does
-/// not stop at the first error.
+/// not stop at the first error, so that the check of a template can report many errors at once. Each outermost call
+/// adds only its first error.
 pub(super) fn collect_evaluation_errors(
     expression: &Value,
     scope: &Scope<'_>,
@@ -125,6 +126,9 @@ fn replace_ssm_references(text: Text, scope: &Scope<'_>) -> Text {
 
 /// Appends `prefix` and the value of an expression, which must be a string. If the value is `AWS::NoValue`,
 /// this appends nothing and returns false. `prefix` is the delimiter of an `Fn::Join`, or empty.
+///
+/// Only text that is written in the template can begin or end a dynamic reference (requirement S15). So a literal is
+/// appended with `push_template_text`, and an evaluated value, such as an attribute, with `push_value`.
 pub(super) fn append_text(
     expression: &Value,
     scope: &Scope<'_>,

@@ -1,8 +1,10 @@
 //! Collects the errors and warnings that make the CDK CLI fail: annotations of constructs, and the report of validation
 //! plugins.
 //!
-//! The client uses them to find out whether it needs the CLI to report errors, and for `--strict`. A run does not use
-//! this module. It refuses stacks in `AssemblyReader::finish`.
+//! The client can synthesize an app without the CLI. If such an assembly has errors, it leaves the synthesis to the
+//! CLI, which reports them. The client also refuses the warnings if it gets `--strict`.
+//!
+//! A run does not use this module. It refuses stacks in `AssemblyReader::finish`.
 
 use serde_json::Value;
 
@@ -29,6 +31,7 @@ impl Findings {
         for AssemblyStack { artifact, .. } in stacks {
             findings.add_annotations(&artifact.metadata);
             let Some(path) = &artifact.metadata_file else { continue };
+            // A missing file is read as empty, which is not JSON, and so counts as an error.
             match Metadata::parse(&to_utf8(document(path).unwrap_or_default()), path) {
                 Ok(metadata) => findings.add_annotations(&metadata),
                 Err(_) => findings.has_errors = true,

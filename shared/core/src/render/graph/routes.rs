@@ -51,10 +51,12 @@ fn route(layout: &Layout, chain: &[Slot], right_y: f64, left_y: f64) -> Vec<Poin
     let [right, lanes @ .., left] = chain else { return Vec::new() };
     let start = Point { x: spot(layout, *right).x, y: right_y };
 
-    // A stack that reads from itself gets a small loop.
+    // A stack that reads from itself gets a small loop, which leaves the left side of its box and returns at the lower
+    // left corner.
     if right == left {
-        let y = spot(layout, *right).y + BOX_HEIGHT;
-        return vec![start, Point { x: start.x - LOOP, y: start.y.midpoint(y) }, Point { y, ..start }];
+        let bottom_y = spot(layout, *right).y + BOX_HEIGHT;
+        let tip = Point { x: start.x - LOOP, y: start.y.midpoint(bottom_y) };
+        return vec![start, tip, Point { x: start.x, y: bottom_y }];
     }
 
     let mut points = vec![start];
@@ -80,7 +82,7 @@ fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
         by_box.entry(end.slot_of_box).or_default().push((line, end.neighbor));
     }
 
-    let mut heights = BTreeMap::new();
+    let mut heights_by_line = BTreeMap::new();
     for (slot_of_box, mut lines) in by_box {
         lines.sort_by(|(_, one), (_, other)| spot(layout, *one).y.total_cmp(&spot(layout, *other).y));
 
@@ -90,12 +92,13 @@ fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
         let mut y = spot(layout, slot_of_box).y;
         for bundle in bundles {
             y += distance;
-            heights.extend(bundle.iter().map(|(line, _)| (*line, y)));
+            heights_by_line.extend(bundle.iter().map(|(line, _)| (*line, y)));
         }
     }
-    heights.into_values().collect()
+    heights_by_line.into_values().collect()
 }
 
+/// Whether two neighbors are the same lane. Lines that go straight to the same box are not bundled.
 fn is_same_lane(one: Slot, other: Slot) -> bool {
     one == other && matches!(one, Slot::Lane { .. })
 }

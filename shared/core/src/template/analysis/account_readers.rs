@@ -49,7 +49,14 @@ pub(crate) fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
     is_changed.then(|| template.to_string().into_bytes())
 }
 
-/// Changes one statement of a trust policy. Returns false and changes nothing if the statement does not have the form that CDK writes.
+/// Changes one statement of a trust policy. Returns false and changes nothing if the statement does not have the form
+/// that CDK writes. In this example, `…` stands for `arn:aws:iam::111122223333`, and each `Fn::Sub` is left out:
+///
+/// ```text
+/// before: "Principal": {"AWS": "…:role/cdk-exec"}
+/// after:  "Principal": {"AWS": ["…:root"]},
+///         "Condition": {"ArnLike": {"aws:PrincipalArn": ["…:role/cdk-exec", "…:role/*cdkd-ResolveRole-*"]}}
+/// ```
 fn try_to_admit_cdkd(statement: &mut Value) -> bool {
     if statement["Effect"] != "Allow" || statement.get("Condition").is_some() {
         return false;
@@ -68,6 +75,7 @@ fn try_to_admit_cdkd(statement: &mut Value) -> bool {
         roles.push(principal.clone());
         if !accounts.contains(&root) {
             accounts.push(root);
+            // CloudFormation generates the role's name from the installation's stack and the logical id `ResolveRole`.
             roles.push(json!({ "Fn::Sub": format!("{arn_up_to_account}:role/*cdkd-ResolveRole-*") }));
         }
     }

@@ -88,6 +88,7 @@ fn drawn_names_in_resource(
     resource: &Value,
 ) -> Vec<DrawnName> {
     let mut drawn_names = Vec::new();
+    // Custom resources are skipped here. `inputs_of_handlers` finds the values that they receive.
     let Some(schema) = resource["Type"].as_str().and_then(schema::lookup) else { return drawn_names };
     if schema::is_custom(&schema.type_name) {
         return drawn_names;
@@ -250,7 +251,7 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Follows the variables in the text of an `Fn::Sub`.
+    /// Follows the variables in the text of an `Fn::Sub`. `visit` follows the values in its map of variables.
     fn visit_variables(&mut self, stack: &str, text: &str) {
         for part in sub::parts(text) {
             if let SubPart::Variable(name) = part {
@@ -318,7 +319,8 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Follows a parameter of a nested stack to the value that the parent passes.
+    /// Follows a parameter of a nested stack to the value that the parent passes. A root stack has no parent whose
+    /// template could be searched, so the search ends there.
     fn visit_parameter(&mut self, stack: &str, parameter: &str) {
         let Some((parent, id_in_parent)) = split_parent(stack) else { return };
         let passed_parameters = &self.template(parent)["Resources"][id_in_parent]["Properties"]["Parameters"];

@@ -130,7 +130,7 @@ impl Reads {
         self.exports.is_empty() && self.outputs.is_empty()
     }
 
-    /// Whether these include all of the `other` reads.
+    /// Whether these include all of the `other` reads. The places of the reads are not compared.
     pub fn includes(&self, other: &Self) -> bool {
         other.exports.keys().all(|name| self.exports.contains_key(name))
             && other.outputs.keys().all(|read| self.outputs.contains_key(read))
@@ -260,6 +260,8 @@ pub(crate) fn read_argument(
     scope: &Scope<'_>,
     at: &Path<'_>,
 ) -> Result<Option<String>> {
+    // The analyzer refuses the references that `context` does not allow. The context is `ReadArgument`, or the stricter
+    // `LiteralReadArgument` for the `RoleArn` of an `Fn::GetStackOutput`.
     let mut analyzer = Analyzer::new(scope.template, scope.conditions, context);
     analyzer.visit_expression(expression, at);
     Error::all(analyzer.errors)?;

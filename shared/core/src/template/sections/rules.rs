@@ -1,4 +1,12 @@
-//! Checks the section `Rules`, whose assertions restrict the values of parameters.
+//! Checks the section `Rules`, whose assertions restrict the values of parameters. This rule allows only one size
+//! in production:
+//!
+//! ```text
+//! "ProdIsLarge": {
+//!   "RuleCondition": {"Fn::Equals": [{"Ref": "Stage"}, "prod"]},
+//!   "Assertions": [{"Assert": {"Fn::Equals": [{"Ref": "Size"}, "large"]}, "AssertDescription": "Use large"}]
+//! }
+//! ```
 //!
 //! An assertion that depends on an unknown value is skipped. CDK's own rule `CheckBootstrapVersion` is an
 //! example: it depends on an SSM parameter that nothing else in the template uses, and cdkd does not look up
@@ -212,6 +220,7 @@ impl RuleChecker<'_> {
 
     /// Evaluates a function that compares two values, such as `Fn::Equals`.
     fn evaluate_comparison(&mut self, function: &str, arguments: &[Value], at: &Path<'_>) -> Option<bool> {
+        // `evaluate` has already checked that there are two arguments.
         let [left, right] = arguments else { return None };
 
         // Both sides are evaluated before the first `?`, so that the errors and lookups of both are collected.
@@ -391,6 +400,7 @@ impl RuleChecker<'_> {
 
         let mut found = Vec::new();
         for result in results {
+            // The list has the value of the attribute, or is empty if the resource lacks the attribute.
             if let LookupResult::List(values) = result? {
                 found.extend(values);
             }
@@ -470,6 +480,7 @@ fn combine(function: &str, results: &[Option<bool>]) -> Option<bool> {
         "Fn::Or" if results.contains(&Some(true)) => Some(true),
         _ if has_unknown => None,
         "Fn::Or" => Some(false),
+        // This is an `Fn::And` whose results are all true.
         _ => Some(true),
     }
 }
