@@ -107,7 +107,8 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
     let stacks_per_wave = invocation.settings.stacks_per_wave;
 
     let (pass, mut items) = if must_watch_alarms {
-        // The wave is empty at the end of the deploy, so that the alarms can be watched before anything is deleted.
+        // `next_wave_of` stays in the pass, and returns an empty wave at its end. So the alarms can be watched after
+        // the deploy, before anything is deleted.
         (pass, queue.next_wave_of(pass, stacks_per_wave))
     } else {
         // At the end of a pass, the queue goes on to the next pass, such as from the deploy to the clean-up.
@@ -120,9 +121,9 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
     }
 
     if postpones_deletes {
-        let may_delete = false;
         for item in &mut items {
-            item.cleaned = may_delete;
+            // `cleaned` tells a stack in the clean-up whether it may delete resources.
+            item.cleaned = false;
         }
     }
     let run = write_queue(invocation, run, &queue).await?;

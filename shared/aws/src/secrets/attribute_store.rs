@@ -94,6 +94,9 @@ impl SecretReader {
     ///
     /// An attribute store also has values that cdkd has concealed only as a precaution, and that are not known to be
     /// credentials. Only such values may be revealed. A reference to any other secret is an error.
+    ///
+    /// cdkd uses this to put back the JSON keys in the attributes of a custom resource, such as the key of an IAM
+    /// condition that `CfnJson` has built.
     pub async fn reveal_non_credentials(&self, text: &Text) -> Result<String> {
         if let Some(secret) = text.secrets().find(|secret| !is_kept_on_suspicion(secret)) {
             return Err(super::masked_value_error(secret));
@@ -181,6 +184,7 @@ impl SecretReader {
         // The `ClientRequestToken` becomes the id of the new version. It is derived from the version that was read, so
         // two writers that have read the same version send the same token. Secrets Manager accepts a token again only
         // with the same content. So a repeated request is harmless, and a concurrent write fails and is tried again.
+        // A new store has no version yet, so its first token is derived from its name.
         let new_version_id =
             Digest::compute(previous_version.as_deref().unwrap_or(name).as_bytes()).to_string();
         input["ClientRequestToken"] = json!(new_version_id);

@@ -18,7 +18,7 @@ const MAX_BATCHES_PER_REGION: usize = 4;
 /// 20, which leaves most of the rate limit of AWS to deploys and people.
 const READS_PER_SECOND: f64 = 5.0;
 
-/// What the check is to do.
+/// What the first step passes to the last one, which needs it to collect the results and to end the execution.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckPlan {
     pub execution: String,
@@ -49,7 +49,8 @@ pub struct StackGroup {
     pub reads_per_second: Option<f64>,
 }
 
-/// What was found in the stacks of a batch that were checked so far, in their order.
+/// What was found in the stacks of a batch that were checked so far, in their order. If an invocation runs out of time,
+/// the next one reads this document and goes on with the remaining stacks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct BatchResult {
     pub execution: String,
@@ -74,6 +75,7 @@ fn batches_of_region(stacks: Vec<RecordKey>) -> Vec<StackGroup> {
     let batch_count = stacks.len().min(MAX_BATCHES_PER_REGION);
     let mut batches = vec![StackGroup { stacks: Vec::new(), reads_per_second }; batch_count];
     for (position, key) in stacks.into_iter().enumerate() {
+        // The batch always exists: if there are fewer batches than the maximum, each stack has one of its own.
         if let Some(batch) = batches.get_mut(position % MAX_BATCHES_PER_REGION) {
             batch.stacks.push(key);
         }

@@ -45,7 +45,11 @@ enum Mark {
     Deleting(Timestamp),
 }
 
-/// The marks of a region by the names of the assets.
+/// The marks of a region by the names of the assets. The stored map has times in milliseconds:
+///
+/// ```text
+/// {"4f6e….zip": {"marked": 1796070352000}, "9c7a….zip": {"deleting": 1796156752000}}
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marks {
     marks: BTreeMap<String, Mark>,
@@ -87,8 +91,8 @@ impl Marks {
     /// Marks the `unused` assets. An asset that is in use again loses its mark, unless it is the mark of a recent
     /// deletion.
     ///
-    /// Returns `Marked`, `Due` or `Deleted` for each unused asset, in the same order. `now` is the time before the
-    /// collection has read any document.
+    /// Returns a reason for each unused asset, in the same order: `Marked` during the grace period, `Due` after it, and
+    /// `Deleted` while a deletion is under way. `now` is the time before the collection has read any document.
     pub fn update(&mut self, unused: &[&str], now: Timestamp) -> Vec<Reason> {
         let earlier_marks = self.marks.clone();
         // Only the marks of recent deletions stay. The loop puts back the marks of the assets that are still unused.

@@ -11,7 +11,8 @@ use super::STARTED_BY;
 
 #[derive(Clone, Debug)]
 pub(super) struct Field {
-    /// A path such as `options.dryRun`. A field without paths below it may hold any names.
+    /// A path such as `options.dryRun`. If no other field has a path below this one, the keys in its value are not
+    /// checked. So a map may have any keys.
     pub path: String,
     /// The type in words, for error messages. It is empty for the fields of `untyped_fields`.
     pub expected: String,
@@ -29,7 +30,7 @@ pub(super) fn fields_in<T: JsonSchema>() -> Vec<Field> {
 
     let mut fields = Vec::new();
     collect_fields(schema.as_value(), "", &mut fields);
-    // Every input may have this field, so no form lists it.
+    // Every input may have `startedBy`, so it is not listed among the fields of a particular input.
     fields.retain(|field| field.path != STARTED_BY);
     fields
 }
@@ -53,6 +54,7 @@ fn describe(schema: &Value) -> String {
 
     // The type of an optional field is a list, such as `["string", "null"]`.
     let json_type = schema["type"].as_str().or(schema["type"][0].as_str()).unwrap_or_default();
+    // These words assume that an integer is unsigned, and that a list has strings. Otherwise, set a `title`.
     let description = match json_type {
         "boolean" => "true or false",
         "integer" if schema["minimum"] == 1 => "a whole number above 0",

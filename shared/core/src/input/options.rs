@@ -78,7 +78,7 @@ impl Default for Options {
 pub struct OptionParts {
     /// The options that decide which changes are made. A saved plan keeps them.
     pub planning: Options,
-    /// The options that decide only how a plan is carried out.
+    /// The options that decide only how a plan is carried out. The input that deploys a saved plan has these.
     pub execution: Options,
 }
 
@@ -181,7 +181,7 @@ pub enum Wait {
     Settled,
 }
 
-/// The longest time that a run may wait, in seconds.
+/// The longest time that a run may wait for the locks of its stacks, in seconds.
 pub const LONGEST_WAIT: u32 = 24 * 60 * 60;
 
 /// How long a run waits in line, and whether it replaces others there.

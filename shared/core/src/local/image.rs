@@ -10,10 +10,8 @@ use crate::value::Node;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Image {
-    Asset {
-        tag: String,
-        source: Box<ImageSource>,
-    },
+    /// An image asset of the app. `tag` is the tag under which the app publishes it, and a local build gets it too.
+    Asset { tag: String, source: Box<ImageSource> },
     /// An image that is no asset of the app, with the address from which it is pulled.
     Published(String),
 }
@@ -64,7 +62,7 @@ fn has_address(
     repository: &str,
     tag: &str,
 ) -> bool {
-    // `fill_placeholders` replaces the placeholders of a manifest, such as that for the account.
+    // The tag and the repository in a manifest may have placeholders such as `${AWS::AccountId}`. An address has none.
     if redirections.fill_placeholders(&destination.tag) != tag {
         return false;
     }
@@ -73,7 +71,8 @@ fn has_address(
     declared == repository || redirected == repository
 }
 
-/// Returns the arguments of `docker build` in the folder of an image, without the tag and the folder.
+/// Returns the arguments of `docker build` in the folder of an image, without the tag and the folder. The
+/// `outputs`, `cache_from` and `cache_to` of the build are not passed on.
 ///
 /// Fails with `InvalidInput` if a secret would be an argument.
 pub fn build_arguments(build: &ImageBuild) -> Result<Vec<String>> {

@@ -23,7 +23,9 @@ fn fetched_parameters(template: &Value) -> impl Iterator<Item = (&String, &Value
 
 impl Deployed {
     /// Returns the names that must exist in Parameter Store. CloudFormation reads them even if nothing uses their
-    /// values.
+    /// values, so the client checks before the release that they exist.
+    ///
+    /// The value of a template parameter of an SSM type, or else its default, is such a name.
     pub fn names_in_parameter_store(&self) -> Vec<String> {
         let given = self.parameter_texts();
         let mut names = Vec::new();
@@ -49,7 +51,8 @@ pub(super) fn pin_parameter_store_values(template: &mut Value, record: &Record) 
     pin_outputs(template, record, &lookups);
 }
 
-/// Turns each of the `conditions` into a constant with its deployed value, if the record shows that value.
+/// Turns each of the `conditions` into a constant with its deployed value, if the record shows that value. Any other
+/// condition stays as it is, and `pin_properties` and `pin_outputs` replace the expressions that use it.
 fn pin_conditions(template: &mut Value, record: &Record, conditions: &[String]) {
     for condition in conditions {
         if let Some(was_true) = deployed_value_of_condition(condition, template, record) {
@@ -58,6 +61,8 @@ fn pin_conditions(template: &mut Value, record: &Record, conditions: &[String]) 
     }
 }
 
+/// Replaces the properties that depend on Parameter Store with their recorded values. A resource is skipped if the
+/// record has another type under its logical id, because the recorded properties are then those of that type.
 fn pin_properties(template: &mut Value, record: &Record, lookups: &LookupFinder) {
     for (logical_id, state) in record.resource_states() {
         if let Some(resource) = template.pointer_mut(&format!("/Resources/{logical_id}"))
@@ -69,6 +74,8 @@ fn pin_properties(template: &mut Value, record: &Record, lookups: &LookupFinder)
     }
 }
 
+/// Replaces the outputs that depend on Parameter Store with their recorded values. An output with a secret keeps its
+/// expression, because the record has only a placeholder for the secret.
 fn pin_outputs(template: &mut Value, record: &Record, lookups: &LookupFinder) {
     let Some(outputs) = template.get_mut("Outputs") else { return };
     for (name, value) in &record.outputs() {

@@ -1,4 +1,11 @@
 //! The table of resource types that is compiled into the program.
+//!
+//! `build.rs` compresses the table from `types.txt` in this folder. A line has the name of a type, followed by the
+//! fields that `TypeSchema::parse_line` reads:
+//!
+//! ```text
+//! AWS::SNS::TopicPolicy can=cud id=Id read-only=Id required=PolicyDocument,Topics types=Topics[
+//! ```
 
 use std::io::Read as _;
 use std::sync::{LazyLock, OnceLock};
@@ -48,6 +55,8 @@ impl Entry {
         ENTRIES.get(ENTRIES.binary_search_by(|entry| entry.name.cmp(type_name)).ok()?)
     }
 
+    /// Returns the schema in the line, corrected and completed by what `resource_types` knows about the type. Returns
+    /// `None` if the line cannot be parsed.
     pub fn schema(&self) -> Option<&TypeSchema> {
         let parse = || {
             let mut schema = TypeSchema::parse_line(self.line)?;

@@ -3,7 +3,8 @@
 //! The reader of the assembly drives a `StackSelector`:
 //!
 //! 1. `start` selects the requested stacks, and those on which the manifests make them depend.
-//! 2. The reader parses the templates, and passes their imports and exports to `set_links`.
+//! 2. The reader parses the templates of the selected stacks and of the `possible_exporters`. It passes the *links* of
+//!    each, such as its imports and exports, to `set_links`.
 //! 3. `include_exporters` adds stacks whose exports are imported by name. Steps 2 and 3 repeat until it adds none.
 //! 4. `finish` sorts the stacks.
 //!
@@ -217,6 +218,7 @@ impl StackSelector {
         let choice = self.choose_exporters();
         let has_added_any = !choice.stacks_to_add.is_empty();
         self.selected.extend(choice.stacks_to_add);
+        // Each choice covers all unresolved imports, so it replaces the expected exports of the one before.
         self.expected_exports = choice.expected_exports;
         for notice in choice.notices {
             add_notice(&mut self.notices, notice);
@@ -242,6 +244,7 @@ impl StackSelector {
                 continue;
             };
 
+            // `unselected_exporters` lists only stacks that have a key.
             let Some(producer) = self.key(exporter) else { continue };
             let app_export = AppExport { producer, name: export.into() };
             if self.request.exporters.selects_producer_of(&app_export) {
@@ -503,7 +506,7 @@ impl StackSelector {
 }
 
 /// Returns the construct path of a stack's stage, if the patterns name no stack in that stage. The CDK CLI would not
-/// deploy the stack then. Returns `None` for a stack outside of stages.
+/// deploy the stack then, so the plan points the stage out. Returns `None` for a stack outside of stages.
 ///
 /// For example, the result for `Prod/Api` is `Prod` with no pattern or with `*`, which does not count as naming a
 /// stack. It is `None` with the pattern `Prod/Web`.

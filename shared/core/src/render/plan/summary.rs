@@ -12,6 +12,8 @@ use crate::stack_plan::view::outsiders::{dependents_in_words, readers_in_words};
 use crate::stack_plan::view::stack_view::{ResourceView, StackView};
 use crate::stack_plan::view::values::text_of;
 
+// Other modules recognize some rows by their labels, so these labels are constants.
+
 /// The label of the row that names the accounts.
 pub(super) const ACCOUNT: &str = "account";
 /// The label of the row with the wider permissions.
@@ -69,6 +71,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     // These stacks have no known change, but list resources that may change during the deploy if their inputs do.
     let possibly_changing = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
     let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
+    // Of the resources that are not reused, only those that are created empty get a line.
     let created_empty =
         plans.iter().flat_map(|plan| reuse_or_empty_lines(plan, |resource| !is_reused(resource)));
     let reused = plans.iter().flat_map(|plan| reuse_or_empty_lines(plan, is_reused));
@@ -79,7 +82,9 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
         Row::fact("may change", in_one_line(possibly_changing.map(|plan| plan.stack.as_str()).collect())),
         Row::warning("data loss", plans.iter().flat_map(losses).collect()),
         Row::warning("empty", created_empty.collect()),
+        // A resource *returns* if the deploy reuses it, such as a table that an earlier deploy has retained.
         Row::fact("returns", reused.collect()),
+        // A *hotfix* is a manual change in AWS that the deploy would overwrite.
         Row::warning("hotfixes", at_most(overwritten_hotfixes(plans).into_iter(), MAX_LISTED_HOTFIXES)),
         Row::warning("owner", plans.iter().filter_map(change_of_owner).collect()),
         // These two rows are about stacks outside of the run. A reader uses an output with `Fn::GetStackOutput`, and a

@@ -77,6 +77,7 @@ pub fn report(plans: &[StackView], remarks: Remarks<'_>) -> String {
 
 /// Like [`report`], in lines of at most `width` columns. With `None`, no line is wrapped, so that a log can be searched.
 pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>) -> String {
+    // `readable` prepares the views for people. Only with `verbose` do they keep their ids and positions.
     let plans = &readable(plans, remarks.verbose);
     let mut out = Lines::new(width);
     for plan in plans {
@@ -99,13 +100,14 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
     // The summary leaves out the permissions, which are just above it, and the account, which `cdkdctl` has already printed.
     let mut rows = summary(plans);
     rows.retain(|row| ![ACCOUNT, PERMISSIONS].contains(&row.label));
-    if !rows.is_empty() {
+    let has_changes = !rows.is_empty();
+    if has_changes {
         add_summary(&mut out, &rows);
     }
     if remarks.refusals > 0 {
         out.add(0, &format!("A deploy would be refused for {}.", several(remarks.refusals, "reason")));
     } else if let Some(id) = remarks.plan_id
-        && !rows.is_empty()
+        && has_changes
     {
         out.text.extend(["Deploy it: ", &NextCommand::deploy().with_plan(id).line(), "\n"]);
     }
@@ -160,6 +162,8 @@ pub(super) fn permissions(plans: &[StackView], width: Option<usize>) -> String {
 }
 
 pub(super) fn add_grantees(out: &mut Lines, permissions: &[WidenedPermission]) {
+    // Lines without a width go to a log, which has to be searchable for a whole action such as `sqs:SendMessage`. A
+    // terminal gets the shorter `sqs:{SendMessage, GetQueueUrl}`.
     let style = if out.has_width() { Actions::ByService } else { Actions::InFull };
     for grantee in grantees(permissions, style) {
         for (number, line) in grantee.lines().iter().enumerate() {
@@ -180,7 +184,7 @@ pub(super) fn headline(plans: &[StackView]) -> String {
     }
 }
 
-/// Writes all that the plan of a stack changes.
+/// Writes all that the plan of a stack changes, for a code block in the Markdown.
 pub(super) fn details(plan: &StackView, verbose: bool) -> String {
     let mut out = Lines::in_code_block();
     add_details(&mut out, plan, verbose);
@@ -380,6 +384,7 @@ fn add_resource_line(out: &mut Lines, resource: &ResourceView, indent: usize, ve
     }
 
     match parts.as_slice() {
+        // A new resource without remarks should take only one line, so `add_named` shortens a long name in the middle.
         [name, type_name] if is_brief(resource, verbose) => {
             out.add_named(indent, name, &format!("  {type_name}"));
         }

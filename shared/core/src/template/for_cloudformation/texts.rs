@@ -5,7 +5,8 @@
 //! come from the app. A change set then shows whether the app's texts are the ones that were deployed.
 //!
 //! An *entry* is an original text, either alone or after the JSON pointer of its place in the template. The pointer
-//! tells texts apart that are garbled in the same way, as `Grüße` and `Größe` are.
+//! tells texts apart that are garbled in the same way, as `Grüße` and `Größe` are. For example, a description
+//! has the two entries `Grüße` and `/Description␟Grüße`, where `␟` stands for the control character U+001F.
 //!
 //! - [`outside_ascii`] collects both entries for each such text in the app's template.
 //! - [`without_needless_pointers`] drops the entry with the pointer, unless the text needs it.
@@ -39,9 +40,9 @@ pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
 
 /// Returns the entries that [`restore`] needs: first all entries without a pointer, and then the entries with a pointer
 /// whose text is garbled in the same way as another text.
-pub fn without_needless_pointers(texts: &BTreeSet<String>) -> Vec<String> {
+pub fn without_needless_pointers(entries: &BTreeSet<String>) -> Vec<String> {
     let (entries_with_pointer, entries_without_pointer): (Vec<String>, Vec<String>) =
-        texts.iter().cloned().partition(|text| text.contains(POINTER_SEPARATOR));
+        entries.iter().cloned().partition(|entry| entry.contains(POINTER_SEPARATOR));
 
     let originals_by_garbled = by_garbled(&entries_without_pointer);
     let mut ambiguous = Vec::new();
@@ -54,10 +55,10 @@ pub fn without_needless_pointers(texts: &BTreeSet<String>) -> Vec<String> {
     [entries_without_pointer, ambiguous].concat()
 }
 
-/// Replaces each garbled key and value of a template by its original from the entries in `texts`. If several originals
-/// fit, the pointer decides. If no single original fits, the question marks remain.
-pub fn restore(template: &mut Value, texts: &[String]) {
-    let originals_by_garbled = by_garbled(texts);
+/// Replaces each garbled key and value of a template by its original from the `entries`. If several originals fit, the
+/// pointer decides. If no single original fits, the question marks remain.
+pub fn restore(template: &mut Value, entries: &[String]) {
+    let originals_by_garbled = by_garbled(entries);
     edit_strings(template, ROOT_POINTER, &mut |pointer, returned| {
         if !returned.contains('?') {
             return;
@@ -110,11 +111,11 @@ fn edit_strings(value: &mut Value, pointer: &str, change: &mut dyn FnMut(&str, &
     }
 }
 
-/// Groups texts by the form in which CloudFormation returns them.
-fn by_garbled(texts: &[String]) -> BTreeMap<String, BTreeSet<&str>> {
+/// Groups entries by their garbled form. The pointer of an entry stays in that form, and is garbled too.
+fn by_garbled(entries: &[String]) -> BTreeMap<String, BTreeSet<&str>> {
     let mut originals: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
-    for text in texts {
-        originals.entry(garbled(text)).or_default().insert(text);
+    for entry in entries {
+        originals.entry(garbled(entry)).or_default().insert(entry);
     }
     originals
 }

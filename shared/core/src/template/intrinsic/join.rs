@@ -37,6 +37,9 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut Te
 
     // The text before the next item. It is empty until an item was appended, because `AWS::NoValue` gets no delimiter.
     let mut separator = "";
+
+    // The items of a literal list are not evaluated first, because its strings may be parts of one dynamic reference,
+    // such as `{{resolve:secretsmanager:` and `}}`. The items that a function returns cannot begin or end one.
     if let Value::Array(items) = values {
         for (index, item) in items.iter().enumerate() {
             let was_appended = append_text(item, scope, &at.index(index), separator, builder)?;
