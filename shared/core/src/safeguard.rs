@@ -60,13 +60,14 @@ pub enum Safeguard {
     ProtectMovedResources,
     /// The search for moves does not match a resource that a retired export keeps with an equal new resource.
     PinRetiredResources,
-    /// The search for moves can read retired exports.
+    /// During the search for moves, a stack may import any export that has left its template, because that export may
+    /// turn out to be retired.
     MovesReadRetiredExports,
     /// An unfinished move is completed or reverted, whichever the templates ask for.
     ResumeMoves,
     /// A consumer follows the stack that has the imported export now, even if another stack had it before.
     FollowExportNames,
-    /// A consumer that holds no old value is not deployed.
+    /// A follower is not redeployed if its record already has the current values of its imports.
     SpareCurrentConsumers,
     /// A stack that holds a resource is ordered before the stack that owns it, by whatever route it has got the value.
     OrderByHolds,
@@ -93,6 +94,7 @@ pub enum Safeguard {
 }
 
 impl Safeguard {
+    /// Tests go through this list to check that each safeguard is needed. A new variant has to be added here by hand.
     pub const ALL: [Self; 34] = [
         Self::ProveOwnership,
         Self::CheckBeforeCreate,

@@ -50,7 +50,7 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(line)
 }
 
-/// Unlike `is_unprintable`, this is also true for a line break and a tab.
+/// Whether `one_line` escapes a character. Unlike `is_unprintable`, this is also true for a line break and a tab.
 fn needs_escape(letter: char) -> bool {
     is_unprintable(letter) || letter.is_control()
 }
@@ -66,6 +66,7 @@ pub fn between_words(width: usize) -> textwrap::Options<'static> {
 /// Splits a line at its spaces, and takes each command between backticks as one word.
 fn words_and_commands(line: &str) -> Box<dyn Iterator<Item = textwrap::core::Word<'_>> + '_> {
     let mut words = Vec::new();
+    // `line[start..end]` is the word that is being collected. It grows for as long as it ends within a command.
     let mut start = 0;
     let mut end = 0;
 
@@ -79,7 +80,8 @@ fn words_and_commands(line: &str) -> Box<dyn Iterator<Item = textwrap::core::Wor
     Box::new(words.into_iter())
 }
 
-/// Whether a text has opened a command of `cdkdctl` or `aws` with a backtick, and has not closed it.
+/// Whether a text has opened a command with a backtick, and has not closed it. A command begins with `cdkdctl`, with
+/// `aws`, or with an assignment to `AWS_REGION`.
 fn ends_within_command(text: &str) -> bool {
     let Some((_, after_backtick)) = text.split_once('`') else { return false };
     let Some((program, _)) = after_backtick.split_once(' ') else { return false };

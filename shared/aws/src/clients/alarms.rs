@@ -35,6 +35,7 @@ async fn check_alarm(
     since: Option<Timestamp>,
 ) -> Result<Option<AlarmProblem>> {
     let missing = Some(AlarmProblem::Missing(arn.to_owned()));
+    // `RollbackTriggers::check` has already refused a malformed ARN in the input.
     let Some((region, name)) = parse_alarm_arn(arn) else { return Ok(missing) };
 
     let input = json!({ "AlarmNames": [name], "AlarmTypes": ALARM_TYPES });
@@ -84,6 +85,7 @@ fn is_change_to_alarm(history_item: &Value) -> bool {
 
 async fn call(invocation: &Invocation, region: &Region, action: &str, input: &Value) -> Result<Value> {
     let config = clients::retrying(&invocation.aws.config, region);
+    // In the JSON protocol of CloudWatch, the header `X-Amz-Target` names the service like this.
     let operation = format!("GraniteServiceVersion20100801.{action}");
     let response = cdkd_http::json(&config, region, "monitoring", &operation, input).await;
     response.map_err(|failure| failure.into_error("read the alarms that the deploy monitors"))

@@ -118,6 +118,7 @@ fn images_for_asset(
             repository: redirections.fill_placeholders(&destination.repository),
             tag: redirections.fill_placeholders(&destination.tag),
         };
+        // `repository` fills the placeholders too, and also redirects to cdkd's repository where that applies.
         let name = ImageName {
             repository: redirections
                 .repository(&destination.repository, destination.access.region.as_deref()),
@@ -136,6 +137,7 @@ fn images_for_asset(
         });
     }
 
+    // Each region has a registry of its own, so only the names in the image's region count.
     for image in &mut images {
         for (region, name) in &possible_names {
             if *region == image.region && *name != image.name {
@@ -160,7 +162,7 @@ fn created_by_command(title: &str) -> Error {
     .detail("asset", title)
 }
 
-/// Returns `REPOSITORY:TAG`, the name by which a published image asset is identified.
+/// Returns `REPOSITORY:TAG`, the name by which the marks of the garbage collection identify a published image asset.
 pub fn tagged_name(repository: &str, tag: &str) -> String {
     format!("{repository}:{tag}")
 }

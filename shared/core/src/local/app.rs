@@ -34,7 +34,8 @@ use crate::template::{
 };
 use crate::value::{Node, Reason};
 
-/// The prefix of a marker that stands for a resource. The position of its template and its logical id follow.
+/// The prefix of a marker that stands for a resource. The position of its template and its logical id follow, as in
+/// `\u{1}resource 0 Layer`. The control character keeps a marker apart from the ordinary texts of a template.
 const MARKER_PREFIX: &str = "\u{1}resource ";
 
 /// What is known of an app besides its templates.
@@ -58,8 +59,9 @@ pub(super) enum References {
     Symbolic,
     /// The resources of the stack have their recorded values, and those of other stacks are unknown.
     Recorded,
-    /// A reference becomes a description of its source, such as `(export Orders)`. Comparing the descriptions for the
-    /// current and the deployed template shows whether a variable now has another source.
+    /// A reference becomes a description of its source. Comparing the descriptions for the current and the deployed
+    /// template shows whether a variable now has another source. An import is described as `(export Orders)`. A
+    /// resource is described by its marker, which here also has the attribute of an `Fn::GetAtt`.
     Described,
 }
 
@@ -200,6 +202,7 @@ impl<'a> App<'a> {
             describe_ssm_parameters(&template, &mut parameters);
         }
 
+        // This expands the `Fn::ForEach` loops. If that fails, the template is used as it is written.
         let expanded = template.expand(&parameters, &pseudo).ok().map(Cow::into_owned);
         let template = expanded.unwrap_or(template);
         let conditions = known_conditions(&template, &parameters, &pseudo);
@@ -248,11 +251,13 @@ impl<'a> App<'a> {
     /// Returns the values that a nested stack gets from its parent. If they cannot be evaluated, each parameter is unknown.
     fn parameters_from_parent(&self, position: usize) -> IndexMap<String, Node> {
         let declared = &self.templates[position];
+        // The address is that of the `AWS::CloudFormation::Stack` resource in the parent.
         let (parent_path, logical_id) = declared.path.address().parts();
         if let Some(parent) = self.find_in_same_stack(position, &parent_path) {
             let resource = &self.templates[parent].document["Resources"][logical_id.as_str()];
             match self.evaluate(parent, &resource["Properties"]["Parameters"]) {
                 Node::Map(passed) => return passed,
+                // The parent passes no parameters, so their defaults apply.
                 Node::Null => return IndexMap::new(),
                 _ => {}
             }
@@ -378,6 +383,7 @@ impl Resources for TemplateView<'_, '_> {
             return Ok(self.app.output(nested_position, output).unwrap_or_else(unknown));
         }
         match self.app.references {
+            // Only the resource matters, so every attribute gives the same marker as a `Ref`.
             References::Symbolic => Ok(self.reference(address)),
             References::Described => {
                 Ok(Node::text(format!("{MARKER_PREFIX}{} {address}.{name}", self.position)))

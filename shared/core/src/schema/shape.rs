@@ -6,6 +6,9 @@
 //! 1. `SchemaReader` reduces the schema to a `Form`, and resolves `allOf`, `oneOf` and `anyOf` on the way.
 //! 2. `Layout` numbers the objects, so that recursive definitions can refer to each other.
 //! 3. `Layout::write` drops the members that need no conversion, merges equal objects, and writes the text.
+//!
+//! So three types describe a value: `Form` as the schema has it, `NumberedForm` with positions instead of objects, and
+//! `Shape` as it is parsed from the finished text. Only `Shape` is needed to convert values.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -68,6 +71,7 @@ impl<'t> Shape<'t> {
     }
 }
 
+/// The characters with which a shape can begin. The first of them in a member ends the member's name.
 const SIGNS: &[char] = &['#', '%', '?', '-', '[', ':'];
 
 /// Returns the members of an object in the text of [`Shapes`], as names with their shapes.
@@ -201,6 +205,7 @@ impl<'s> SchemaReader<'s> {
             Some(Value::String(only_type)) => vec![only_type],
             Some(Value::Array(allowed_types)) => allowed_types.iter().filter_map(Value::as_str).collect(),
             _ if node.get("items").is_some() => vec!["array"],
+            // A node without a type may still have `properties`. If it has no members, `read_object` returns `Any`.
             _ => vec!["object"],
         };
         let mut forms = Vec::new();
@@ -325,6 +330,7 @@ fn array_at<'s>(node: &'s Value, key: &str) -> &'s [Value] {
 /// Whether the node lists its values, and none of them could be a number or boolean in a template.
 fn allows_only_words(node: &Value) -> bool {
     let words = array_at(node, "enum");
+    // A text such as `1` or `true` is valid JSON, and `Enabled` is not.
     let is_word =
         |word: &Value| word.as_str().is_some_and(|word| serde_json::from_str::<Value>(word).is_err());
     !words.is_empty() && words.iter().all(is_word)

@@ -73,8 +73,8 @@ pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
         search_texts.insert(format!("dummy-value-for-{name}"));
     }
 
-    // `dummyValue` may also have real texts, which a correct template can contain. For a hosted zone, it is `{"Id":
-    // "DUMMY", "Name": "example.com"}`, and only `DUMMY` counts.
+    // `dummyValue` may also have real texts, which a correct template can contain. For a hosted zone, it is
+    // `{"Id": "DUMMY", "Name": "example.com"}`, and only `DUMMY` counts.
     for text in json::strings(&props["dummyValue"]).filter(|text| looks_made_up(text)) {
         // Constructs take an ARN apart and put it together in another form. So of `arn:…:role/DUMMY_ARN`, only
         // `DUMMY_ARN` is searched for.
@@ -106,8 +106,8 @@ fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&
     owners
 }
 
-/// Returns the stacks whose traces [`check`] needs for a stack: all possible owners of each lookup that this stack may
-/// have made.
+/// Returns the stacks whose evidence [`check`] needs for a stack: all possible owners of each lookup that this stack
+/// may have made.
 pub(crate) fn stacks_to_read<'a>(assembly: &'a Assembly, stack: &AssemblyStack) -> Vec<&'a AssemblyStack> {
     let mut stacks = Vec::new();
     for lookup in &stack.missing_context {
@@ -127,15 +127,17 @@ fn is_same_stack(one: &AssemblyStack, other: &AssemblyStack) -> bool {
 pub(crate) fn check<'d>(
     assembly: &Assembly,
     selected: &[&AssemblyStack],
-    traces_of: impl Fn(&AssemblyStack) -> LookupEvidence<'d>,
+    evidence_of: impl Fn(&AssemblyStack) -> LookupEvidence<'d>,
 ) -> Result<()> {
     // The keys of the context values that a selected stack lacks, or may lack.
     let mut missing_keys = BTreeSet::new();
     for stack in selected.iter().filter(|stack| !stack.missing_context.is_empty()) {
-        let traces = traces_of(stack);
+        let evidence = evidence_of(stack);
         for lookup in &stack.missing_context {
             let owners = possible_owners(assembly, lookup);
-            if traces.has_dummy_value(lookup) || may_have_made_lookup(stack, &traces, &owners, &traces_of) {
+            if evidence.has_dummy_value(lookup)
+                || may_have_made_lookup(stack, &evidence, &owners, &evidence_of)
+            {
                 missing_keys.insert(lookup.key.as_str());
             }
         }
@@ -146,21 +148,21 @@ pub(crate) fn check<'d>(
 /// Whether a stack is among the possible `owners` of a lookup, and nothing shows that another one has made it.
 fn may_have_made_lookup<'d>(
     stack: &AssemblyStack,
-    traces: &LookupEvidence<'_>,
+    evidence: &LookupEvidence<'_>,
     owners: &[&AssemblyStack],
-    traces_of: &impl Fn(&AssemblyStack) -> LookupEvidence<'d>,
+    evidence_of: &impl Fn(&AssemblyStack) -> LookupEvidence<'d>,
 ) -> bool {
     if !owners.iter().any(|owner| is_same_stack(owner, stack)) {
         return false;
     }
-    if traces.has_errors {
+    if evidence.has_errors {
         return true;
     }
 
     // This stack has reported no error, so an error among the owners is that of another stack. Only such an error
     // clears this stack. A dummy value in another stack does not, because this stack may have used the same lookup in
     // an `if`, which leaves no dummy value in its template.
-    let other_owner_has_errors = owners.iter().any(|owner| traces_of(owner).has_errors);
+    let other_owner_has_errors = owners.iter().any(|owner| evidence_of(owner).has_errors);
     !other_owner_has_errors
 }
 

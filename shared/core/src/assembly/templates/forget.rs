@@ -2,7 +2,7 @@
 //! from the record. A redeploy does that with the stored templates if its input has `forget`.
 //!
 //! To forget `Queue`, its entry is removed from `Resources`, and each `{"Ref": "Queue"}` becomes the literal value that the record has.
-//! The `Metadata` of the template then lists `Queue` under `cdkd:forgotten_ids`, which tells the plan not to delete it.
+//! The `Metadata` of the template then lists `Queue` under `cdkd:forgotten`, which tells the plan not to delete it.
 
 use serde_json::{Map, Value, json};
 
@@ -146,7 +146,12 @@ impl Forgotten<'_> {
     }
 
     /// Gives an `Fn::Sub` a variable for each reference to a forgotten resource in its text. The text stays as it is.
-    /// For example, `${Queue.Arn}` then refers to a new variable `Queue.Arn`, which has the ARN on record.
+    /// `argument` is either the text or `[text, variables]`. The first call here becomes the second:
+    ///
+    /// ```text
+    /// {"Fn::Sub": "${Queue.Arn}/*"}
+    /// {"Fn::Sub": ["${Queue.Arn}/*", {"Queue.Arn": "arn:aws:sqs:…"}]}
+    /// ```
     fn replace_references_in_sub(&self, argument: &Value) -> Result<Value> {
         let (text, variables) = match argument {
             Value::Array(items) => {

@@ -47,6 +47,7 @@ impl PlannedUpdate<'_> {
             items.retain(|item| !is_unchanged(item));
         }
 
+        // A security group also has `Tags`. Only its shared lists contain rules.
         let are_traffic_rules = is_shared_list(schema, list) && facts(&schema.type_name).has_traffic_rules();
         Some(WrittenItems { list, items, are_traffic_rules })
     }
@@ -76,6 +77,7 @@ impl WrittenItems<'_> {
     pub fn remove_unwritten_items(&self, properties: &mut Value) {
         match properties.get_mut(self.list) {
             Some(Value::Array(items)) => items.retain(|item| self.is_written(item)),
+            // Some types have their tags as an object. Its keys are looked up in the form that `items_of` gives them.
             Some(Value::Object(tags)) => tags.retain(|key, _| self.is_written(&json!({ "Key": key }))),
             _ => {}
         }

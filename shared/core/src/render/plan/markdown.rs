@@ -24,6 +24,7 @@ const LONGEST_LINE: usize = 2000;
 /// Returns the comment for the plans of a run: the summary, and the details of each stack folded below it.
 pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let plans = &readable(plans, remarks.verbose);
+    // A part is a row or a folded section. `within_limit` keeps or drops each as a whole, so the markup stays intact.
     let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
     for reason in remarks.refusal_reasons(plans) {
         parts.push(format!("- **A deploy would be refused:** {}\n", code_span(reason)));
@@ -83,6 +84,7 @@ fn add_notes(parts: &mut Vec<String>, plans: &[StackView], remarks: Remarks<'_>)
 
 /// Returns the comment for a plan that could not be made.
 pub fn failure_as_markdown(error: &str) -> String {
+    // This counts characters, not bytes. The divisor leaves room for escapes, multi-byte characters and long fences.
     let error: String = error.chars().take(MAX_COMMENT_BYTES / 32).collect();
     let lines: Vec<_> = error.lines().map(one_line).collect();
     format!("### The plan has failed\n\n{}", code_block(&lines.join("\n")))
@@ -127,6 +129,7 @@ fn code_block(text: &str) -> String {
 fn code_span(text: &str) -> String {
     let line = clipped(&one_line(text), LONGEST_LINE);
     let quote = backticks(&line, 1);
+    // A backtick at either end of the text would merge with the quote. Markdown drops one space on each side.
     let space = if line.contains('`') { " " } else { "" };
     format!("{quote}{space}{line}{space}{quote}")
 }

@@ -93,7 +93,8 @@ fn show_causes(plan: &mut StackView) {
 
     for resource in &mut plan.resources {
         for cause in resource.because.iter_mut().flatten() {
-            // A cause is either the name of a property or the id of another resource.
+            // A cause is either the name of a property or the id of another resource. If a changed property and a
+            // resource have the same name, the cause is taken for the property.
             let is_property =
                 resource.properties.iter().any(|property| property.path.starts_with(cause.as_str()));
             if let Some(path) = paths_by_id.get(cause.as_str())
@@ -152,6 +153,7 @@ fn parse_at_path(path: &str, text: Option<&Value>) -> Option<Value> {
 /// Names an added or removed tag or variable by its key, as in `Tags[team]`. A resource that had no tags gains the
 /// whole list `Tags`, and any other gains an item such as `Tags.2`. By its key, a new tag reads the same in both cases.
 fn split_by_key(difference: &Difference) -> Vec<Difference> {
+    // Only an addition or a removal is split. It has a value on exactly one side.
     let ((Some(value), None) | (None, Some(value))) = (&difference.before, &difference.after) else {
         return vec![difference.clone()];
     };

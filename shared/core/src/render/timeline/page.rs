@@ -19,8 +19,11 @@ const PAGE: &str = include_str!("page.html");
 
 /// The height of a row in pixels. It must equal the height that `page.html` sets.
 const ROW_HEIGHT: usize = 24;
+/// A link begins in the middle of the blocker's row, and ends this many pixels above the middle of the later step's
+/// row. That follows from the `bottom` that `page.html` sets for `.link`.
+const LINK_END_ABOVE_MIDDLE: usize = 6;
 
-/// A step is said to have waited for its turn if it started this much later than it could, in milliseconds.
+/// A step is said to have waited for its turn if it started at least this many milliseconds after its dependency ended.
 const NOTABLE_WAIT: i64 = 200;
 
 pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
@@ -85,6 +88,7 @@ fn percent(share: f64) -> String {
 
 /// Writes a duration for people.
 fn duration(milliseconds: i64) -> String {
+    // Both values are rounded to the nearest unit. Tenths are shown only below 10 seconds.
     let tenths = (milliseconds + 50) / 100;
     let seconds = (milliseconds + 500) / 1000;
     match seconds {
@@ -96,7 +100,8 @@ fn duration(milliseconds: i64) -> String {
     }
 }
 
-/// Writes a time on the axis, as short as possible.
+/// Writes a time on the axis, such as `500 ms`, `20 s`, `1:30` or `1:00:00`. With a grid interval of 15 seconds or
+/// more, times below a minute also take the form `0:30`.
 fn axis_label(milliseconds: i64, grid_interval: i64) -> String {
     let seconds = milliseconds / 1000;
     match seconds {
@@ -274,7 +279,7 @@ fn link(scale: &Scale, bar: &Bar<'_>, blocker: &Bar<'_>, rows_apart: usize) -> S
         "<i class=\"link\" style=\"left:{}%;width:{}%;height:{}px\"></i>",
         percent(scale.position(from)),
         percent(scale.share(bar.step.started - from)),
-        rows_apart * ROW_HEIGHT - 6,
+        rows_apart * ROW_HEIGHT - LINK_END_ABOVE_MIDDLE,
     )
 }
 
@@ -299,6 +304,8 @@ fn explanation(bar: &Bar<'_>, blocker: Option<&Bar<'_>>, scale: &Scale, is_criti
         duration(bar.step.milliseconds)
     );
 
+    // `waited_for` is the dependency that the step has recorded. `blocker` may instead be a guess, such as a step of
+    // another stack, and is named only on the critical path.
     if let Some(dependency) = &bar.step.waited_for {
         let _ = write!(out, "<br>It waited for {}", escaped(dependency));
         let wait_for_turn = match blocker {

@@ -28,7 +28,10 @@ use crate::template::{Scope, StackTree, ValueSources, parse_document, partial};
 
 /// Two requests for the same template, whose results may differ only where a macro has copied a value.
 pub struct Confirmation<'a> {
+    /// The stored request, from which the template was expanded. With `MacroCheck::AllValues`, it may have outdated
+    /// real values instead of placeholders.
     pub with_placeholders: &'a Expansion,
+    /// The same request with the current values.
     pub with_values: Expansion,
     /// The values in which `with_values` differs, by the names of their parameters.
     values: BTreeMap<String, String>,
@@ -62,6 +65,7 @@ impl Expansion {
             return expanded;
         }
 
+        // A template that is malformed, or whose `Metadata` is no object, gets no request and is never confirmed.
         let Ok(mut template) = parse_document(&expanded) else { return expanded };
         let Value::Object(metadata) = template.entry("Metadata").or_insert_with(|| json!({})) else {
             return expanded;
@@ -168,7 +172,8 @@ fn value_for_macros(expression: &Value, scope: &Scope<'_>) -> Option<String> {
 }
 
 impl Confirmation<'_> {
-    /// Whether the processed templates of the two requests mean the same.
+    /// Whether the processed templates of the two requests mean the same. If so, the caller needs neither a third run
+    /// of the macros nor `check`.
     pub fn agree(&self, result_for_placeholders: &[u8], result_for_values: &[u8]) -> bool {
         self.filled_in(result_for_placeholders) == self.filled_in(result_for_values)
     }

@@ -99,7 +99,7 @@ impl HiddenExpressions {
         self.parameters().zip(self.0.iter().cloned())
     }
 
-    /// Puts the expressions back into a processed template.
+    /// Puts the expressions back into a processed template, and removes the declarations of their parameters.
     pub fn restore(&self, template: &mut Value) {
         for (name, expression) in self.parameters().zip(&self.0) {
             if let Some(parameters) = template.get_mut("Parameters").and_then(Value::as_object_mut) {
@@ -114,7 +114,7 @@ impl HiddenExpressions {
 /// finds only the expressions that `can_be_hidden` has refused.
 pub(super) fn has_expression_to_hide(value: &Value, unavailable_names: &[String]) -> bool {
     match value {
-        _ if needs_real_values(value) => mentions_any(value, unavailable_names),
+        _ if is_call_needing_real_values(value) => mentions_any(value, unavailable_names),
         Value::Array(items) => items.iter().any(|item| has_expression_to_hide(item, unavailable_names)),
         Value::Object(members) => {
             members.values().any(|member| has_expression_to_hide(member, unavailable_names))
@@ -123,8 +123,9 @@ pub(super) fn has_expression_to_hide(value: &Value, unavailable_names: &[String]
     }
 }
 
+/// Whether an expression is a call that needs real values, and would get a placeholder for one of them.
 fn fails_on_placeholder(expression: &Value, unavailable_names: &[String]) -> bool {
-    needs_real_values(expression) && mentions_any(expression, unavailable_names)
+    is_call_needing_real_values(expression) && mentions_any(expression, unavailable_names)
 }
 
 /// Whether a parameter can take the place of an expression. There are two cases in which it cannot:
@@ -137,7 +138,7 @@ fn can_be_hidden(expression: &Value, loop_identifiers: &[String]) -> bool {
 
 /// Whether an expression is a call that would fail or give a wrong result if it got a placeholder. It does not check
 /// whether the arguments really have one.
-fn needs_real_values(expression: &Value) -> bool {
+fn is_call_needing_real_values(expression: &Value) -> bool {
     // In `{"Fn::Join": [",", {"Fn::FindInMap": …}]}`, the inner call has to yield a list. The parameter that replaces a
     // hidden expression is a string, so the whole join is hidden instead.
     FUNCTIONS_NEEDING_REAL_VALUES.iter().any(|function| expression.get(function).is_some())
@@ -176,6 +177,7 @@ fn substitute_in_text(arguments: &mut Value, parameter: &str, expression: &Value
         *text = text.replace(&variable_in_text, literal);
         return;
     }
+    // For example, `"a-${P}"` becomes `["a-${P}", {"P": expression}]`.
     let text = text.clone();
     let mut variables: Map<String, Value> = arguments[1].as_object().cloned().unwrap_or_default();
     variables.insert(parameter.to_owned(), expression.clone());
