@@ -65,7 +65,8 @@ pub fn read<D: Format + DeserializeOwned>(body: &[u8]) -> Result<D, Unreadable> 
     read_up_to(D::VERSION, body)
 }
 
-/// Parses a document whose version is at most `newest`.
+/// Parses a document whose version is at most `newest`. The documents of a run call this directly, because they share
+/// one version. The version is read first, so that a newer document with other fields does not count as malformed.
 pub(crate) fn read_up_to<D: DeserializeOwned>(newest: u64, body: &[u8]) -> Result<D, Unreadable> {
     let header: Header = serde_json::from_slice(body).map_err(Unreadable::Malformed)?;
     match header.format_version {

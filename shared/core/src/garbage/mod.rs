@@ -44,7 +44,8 @@ impl StoredAsset {
     }
 }
 
-/// Why an asset is kept or deleted.
+/// Why an asset is kept or deleted. `Protection::reason` returns the first four reasons. An asset that nothing protects
+/// gets one of the last three from its mark (see `marks`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Reason {
@@ -73,7 +74,7 @@ pub struct Protection<'a> {
     pub prefixes_to_keep: &'a [String],
     /// The age below which an asset is not touched.
     pub older_than: Duration,
-    /// The time before the documents were read.
+    /// The time at which the ages of assets are measured. It is taken before the documents are read.
     pub now: Timestamp,
 }
 

@@ -16,7 +16,8 @@ pub struct MoveResources {
     /// Whether every move that the plan offers is made.
     #[serde(skip_serializing_if = "is_default")]
     pub auto: bool,
-    /// The moves that the input names. Its `resources` become one more entry, for all accounts and regions.
+    /// The moves that the input names. If the input has `moveResources.resources`, they become the last entry, which
+    /// applies to all accounts and regions.
     #[serde(skip_serializing_if = "is_default")]
     pub environments: Vec<Environment>,
 }
@@ -25,9 +26,10 @@ pub struct MoveResources {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Environment {
-    /// Without an account or a region, all are meant.
+    /// `None` means that the moves apply to all accounts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub account: Option<String>,
+    /// `None` means that the moves apply to all regions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub region: Option<String>,
     /// Maps the old location of each resource to its new one. Both are `Stack.LogicalId` or a construct path.

@@ -152,7 +152,10 @@ impl NameRule {
         // The pattern and `maxLength` may each set a limit, and the lower one applies.
         let max_length = pattern.max_length.into_iter().chain(read_length(node, "maxLength")).min()?;
         let min_length = read_length(node, "minLength").unwrap_or(0);
-        if max_length < SHORTEST_NAME || min_length > SHORTEST_NAME {
+        let allows_only_short_names = max_length < SHORTEST_NAME;
+        // `compose` does not pad a name, so it could not meet a large `minLength`.
+        let needs_long_names = min_length > SHORTEST_NAME;
+        if allows_only_short_names || needs_long_names {
             return None;
         }
         Some(Self::new(property, max_length, pattern.lower_case, pattern.separator))
@@ -171,8 +174,8 @@ impl NameRule {
     }
 }
 
-/// Writes the naming rule for the table, such as `QueueName:80:A-`: the property, the length, `A` or `a` (only lower
-/// case), and the separator.
+/// Writes the naming rule for the generated table of types, from which `parse_field` reads it at run time. For example,
+/// `QueueName:80:A-` has the property, the largest length, `A` (any case) or `a` (only lower case), and the separator.
 impl fmt::Display for NameRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let case = if self.lower_case { 'a' } else { 'A' };
@@ -243,15 +246,16 @@ fn read_length(node: &Value, key: &str) -> Option<usize> {
 /// Returns the first 50 bits of a SHA-256 in lower-case base32. The hash covers the parts of the seed, one on
 /// each line, which is unambiguous because no part contains a line break.
 fn hash(seed: &NameSeed<'_>) -> String {
-    const DIGITS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+    const BASE32: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let NameSeed { account, region, stack, salt, logical_id, generation } = seed;
     let digest = Sha256::digest(format!("{account}\n{region}\n{stack}\n{salt}\n{logical_id}\n{generation}"));
     // Each digit takes five bits, from the highest down.
     let bits = digest.iter().take(8).fold(0_u64, |bits, byte| bits << 8 | u64::from(*byte));
-    (0..HASH_LENGTH).map(|i| char::from(DIGITS[((bits >> (59 - 5 * i)) & 31) as usize])).collect()
+    (0..HASH_LENGTH).map(|i| char::from(BASE32[((bits >> (59 - 5 * i)) & 31) as usize])).collect()
 }
 
-/// Returns `{stack}-{logicalId}-{hash}`, a name for resources without restrictions.
+/// Returns `{stack}-{logicalId}-{hash}` without applying a naming rule. `expanded_reference` uses it as the physical id
+/// of a resource that cdkd deploys as parts.
 pub(super) fn plain_name(seed: &NameSeed<'_>) -> String {
     format!("{}-{}-{}", seed.stack.flattened(), seed.logical_id, hash(seed))
 }

@@ -30,6 +30,7 @@ pub(crate) enum Mistake {
         /// The most similar property that is not set.
         meant: Option<&'static str>,
         /// Whether `meant` differs only by its case or by a letter or two, so that the unknown name is hardly a new property.
+        /// The plan can refuse an unknown property only if this is true. Otherwise it warns.
         is_typo: bool,
     },
 }
@@ -46,6 +47,7 @@ pub(crate) fn mistakes(type_name: &str, properties: &Value) -> Vec<Mistake> {
     let objects = objects_of_type(type_name);
     let mut found = Vec::new();
     compare(&objects, 0, properties, "", &mut found);
+    // Paths have no positions in lists, so consecutive items of a list can report the same mistake.
     found.dedup();
     found
 }
@@ -54,6 +56,8 @@ pub(crate) fn mistakes(type_name: &str, properties: &Value) -> Vec<Mistake> {
 /// the schema does not name. `*` stands for the items of a list.
 ///
 /// For example, `PolicyDocument/Statement` gives `PolicyDocument`, while `PolicyDocument` alone gives `None`.
+/// A property that the schema lacks counts as a document too. `stack_plan/live/shown.rs` asks this to decide whether a
+/// text from AWS may be shown.
 pub(crate) fn document_on_path<'p>(type_name: &str, path: &'p [String]) -> Option<&'p [String]> {
     let objects = objects_of_type(type_name);
 
@@ -92,6 +96,7 @@ fn compare(objects: &[&'static str], position: usize, value: &Value, prefix: &st
         }
         return;
     }
+    // Only names are compared, so a value that is not an object has no mistakes, even if its type is wrong.
     let (Some(given), Some(object)) = (value.as_object(), objects.get(position)) else { return };
 
     let members: Vec<Member> = object.split(',').map(parse_member).collect();

@@ -30,7 +30,8 @@ pub struct Tagging {
     pub on_create: bool,
     /// Whether an update may change the tags without replacing the resource.
     pub updatable: bool,
-    /// Whether the patterns of keys and values allow the tags with which cdkd marks a resource as its own.
+    /// Whether the patterns of keys and values allow the tags with which cdkd marks a resource as its own, such as
+    /// `cdkd:token`. If they do not, `can_be_marked` is false for the type.
     pub accepts_marks: bool,
     /// How many tags a resource may have.
     pub max_count: usize,
@@ -85,8 +86,9 @@ impl Tagging {
     }
 }
 
-/// Writes the tags for the table, such as `Tags:list:create:update`: the property, the shape, the
-/// operations that may set tags, and unusual limits.
+/// Writes the tagging for the generated table of types, such as `Tags:list:create:update`: the property, the shape, and
+/// the operations that may set tags. Unusual limits follow. For example, `Tags:map:create:unmarked:10` accepts no marks
+/// and at most 10 tags.
 impl fmt::Display for Tagging {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.property, self.shape)?;

@@ -147,7 +147,8 @@ pub fn retained(template: &Value) -> Value {
     template
 }
 
-/// Copies the policies of a resource into its `Metadata`.
+/// Copies the policies of a resource into its `Metadata`, as in `"cdkd:adopted": {"DeletionPolicy": "Snapshot"}`. A
+/// resource without policies gets an empty object, which still shows that it has been edited.
 fn save_policies(resource: &mut Value) {
     // CloudFormation refuses templates with `null` (Amazon EventBridge User Guide, "Using null values in AWS CloudFormation templates").
     // So a policy that is not set is left out.
@@ -199,7 +200,8 @@ fn restore_output_expressions(template: &mut Value) {
     }
 }
 
-/// Gives a resource the policies that [`save_policies`] has saved, and removes them from its `Metadata`.
+/// Gives a resource the policies that [`save_policies`] has saved, and removes them from its `Metadata`. A resource
+/// without saved policies has not been edited, and stays as it is.
 fn restore_policies(resource: &mut Value) {
     let Some(resource) = resource.as_object_mut() else { return };
     let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { return };

@@ -60,7 +60,8 @@ use crate::name::{LogicalId, ResourceType};
 pub use crate::state::DeletionPolicy;
 use crate::value::Node;
 
-/// A parsed template. A section that the document lacks is empty. Expressions are kept as they are written.
+/// A parsed template. A section that the document lacks is empty, or `null` in the case of `metadata` and `rules`.
+/// Expressions are kept as they are written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Template {
     /// The name of the stack as its record has it, such as `Parent~Child` for a nested stack. Errors mention it.
@@ -94,7 +95,8 @@ impl Template {
             .filter(|(_, resource)| is_condition_met(resource.condition.as_deref(), conditions))
     }
 
-    /// Whether properties, outputs or conditions may refer to a parameter. A use in `Rules` does not count.
+    /// Whether properties, outputs or conditions may refer to a parameter. `fill_from_ssm` asks this before it reads a
+    /// value from Parameter Store. A use in `Rules` does not count, so that CDK's `BootstrapVersion` is not read.
     pub fn uses_parameter(&self, parameter: &str) -> bool {
         let mut expressions = Vec::new();
         for resource in self.resources.values() {
@@ -148,6 +150,7 @@ pub struct Resource {
     pub deletion_policy: Option<DeletionPolicy>,
     /// Never [`DeletionPolicy::RetainExceptOnCreate`].
     pub update_replace_policy: Option<DeletionPolicy>,
+    /// This attribute and the two policies below are objects, or `null` if the resource lacks them.
     pub metadata: Value,
     pub update_policy: Value,
     pub creation_policy: Value,

@@ -2,7 +2,11 @@
 //! uploaded and stored only once.
 //!
 //! The main zip lists the parts in `cdkd.parts.json`, with their `ETag`s. So the `ETag` of the main zip identifies the content of the
-//! whole assembly (requirement U4).
+//! whole assembly (requirement U4). The list has this form:
+//!
+//! ```text
+//! {"formatVersion": 1, "parts": {"asset.1a2b…": {"key": "…", "etag": "…", "size": 2097152}}}
+//! ```
 
 use std::collections::BTreeMap;
 

@@ -25,6 +25,8 @@ pub fn is_automatic(name: &str) -> bool {
 
 /// Says what an automatic output or export holds, for example "the ARN of Data/Orders". Returns `None` if the name is
 /// not one that CDK has made. `paths` has the construct paths of its stack by logical id, as far as they are known.
+///
+/// The result is only shown to people, so it may be a guess.
 pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option<String> {
     let expression = expression(name)?;
     let call = without_hash(expression).unwrap_or(expression);
@@ -49,6 +51,7 @@ fn describe_ref(logical_id: &str, paths: &BTreeMap<ResourceAddress, String>) -> 
 
 /// Describes the arguments of `Fn::GetAtt`, such as `Orders4A7E3555Arn`. Nothing separates the logical id from the attribute.
 fn describe_get_att(id_and_attribute: &str, paths: &BTreeMap<ResourceAddress, String>) -> String {
+    // One logical id may begin with another, as `QueuePolicy` does with `Queue`. The longest one that fits is taken.
     let fitting_ids = paths.iter().filter(|(id, _)| id_and_attribute.starts_with(id.as_str()));
     if let Some((longest_id, path)) = fitting_ids.max_by_key(|(id, _)| id.len())
         && let Some(attribute) = id_and_attribute.strip_prefix(longest_id.as_str())
@@ -95,7 +98,8 @@ fn split_at_hash(id_and_attribute: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Whether a text begins with a capital and a small letter, or with `ARN` or `DNS`.
+/// Whether a text may be the name of an attribute. Most names begin with a capital and a small letter, which tells them
+/// from the digits of a hash. `ARN` and names such as `DNSName` are the exceptions.
 fn looks_like_attribute(text: &str) -> bool {
     let is_capitalized = matches!(text.as_bytes(), [b'A'..=b'Z', b'a'..=b'z', ..]);
     is_capitalized || text.starts_with("ARN") || text.starts_with("DNS")

@@ -85,7 +85,7 @@ pub struct Retired {
     is_in_proxy: bool,
 }
 
-/// What a client reads of [`Picture::to_json`].
+/// The part of [`Picture::to_json`] that `cdkdctl status` reads to show the retired exports.
 #[derive(Debug, Default, Deserialize)]
 pub struct PictureView {
     stacks: Vec<StackView>,
@@ -309,9 +309,18 @@ impl Picture {
         }
     }
 
-    /// Returns `{stacks: [{stack, region, imports: [{export, stack, region, stale?, missing?}], outputReads:
-    /// [{output, stack, region, stale?, missing?}], cfnImports: [{export, region}], exports: [name], withdrawing:
-    /// [name]}], warnings: [text]}`.
+    /// Returns a document of this form. A field with `?` is left out if it is false or empty.
+    ///
+    /// ```text
+    /// {stacks: [{stack, region,
+    ///            imports: [{export, stack, region, stale?, missing?, retired?}],
+    ///            outputReads: [{output, stack, region, stale?, missing?}],
+    ///            cfnImports: [{export, region}],
+    ///            exports: [name],
+    ///            withdrawing: [name],
+    ///            retired?: [{export, resources, importers}]}],
+    ///  warnings: [text]}
+    /// ```
     ///
     /// Only `imports` protect their producers. `stale` means that the stack was deployed with an earlier value, and
     /// `missing` that the source is not there or lacks the export. `exports` are the names that others can import now.
@@ -366,6 +375,7 @@ impl Read {
         let value = producer.exports.get(export_name.as_str());
         let digest_at_last_deploy = consumer.built_on.get(export_name.as_str());
         let stale = match (value, digest_at_last_deploy) {
+            // The export is missing or withdrawn, so there is no current value to compare with.
             (None, _) => false,
             (Some(value), Some(used_digest)) => digest(value) != *used_digest,
             // The consumer has not recorded which value it uses. The import then counts as stale if the producer lists
@@ -405,7 +415,8 @@ impl Read {
         document
     }
 
-    /// Returns a short text that says what is wrong with the reference, if anything is.
+    /// Returns a short text that says what is wrong with the reference, if anything is. The summary in `page.rs` counts
+    /// the problems by these exact texts.
     fn problem(&self) -> Option<&'static str> {
         if self.missing {
             Some("missing")
@@ -502,6 +513,7 @@ impl<'p> Drawing<'p> {
             }
         }
 
+        // Each stack and each source has a box by now, so the lookups in `positions` always succeed.
         let positions: BTreeMap<Vertex, usize> = vertices.keys().cloned().zip(0..).collect();
         let mut lines: BTreeMap<_, Line<'_>> = BTreeMap::new();
         for stack in &picture.stacks {

@@ -12,11 +12,16 @@ use crate::json;
 
 /// The logical id of the secret. CloudFormation deletes it with the stack, or when the adoption is rolled back.
 pub const SECRET_LOGICAL_ID: &str = "CdkdProbes";
-/// How many resources a template may have (AWS CloudFormation User Guide, "Quotas").
+/// How many resources a template may have (AWS CloudFormation User Guide, "Quotas"). The secret counts as one of them,
+/// so a full template has no room for probes.
 pub(crate) const MOST_RESOURCES: usize = 500;
 
 /// The first field of the secret. Two fields follow for each probe: the [`Probe`] as JSON, and its value. The secret as a whole is not
-/// JSON, because a template cannot escape the values.
+/// JSON, because a template cannot escape the values. This secret has one probe, whose value is a list:
+///
+/// ```text
+/// probes|cdkd-field|{"logicalId":"Zones","attribute":"Names","isList":true}|cdkd-field|a|cdkd-item|b
+/// ```
 const TITLE: &str = "probes";
 const FIELD_SEPARATOR: &str = "|cdkd-field|";
 const ITEM_SEPARATOR: &str = "|cdkd-item|";

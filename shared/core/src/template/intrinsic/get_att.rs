@@ -83,7 +83,9 @@ fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) 
             analyzer.visit_resource(logical_id, &format!("{logical_id}.{name}"), at);
         }
         Ok((logical_id, Attribute::Expression(expression))) => {
-            analyzer.visit_resource(logical_id, logical_id, at);
+            // The name of the attribute is not known yet, so an error can quote only the logical id.
+            let fragment_for_errors = logical_id;
+            analyzer.visit_resource(logical_id, fragment_for_errors, at);
             analyzer.visit_expression(expression, &at.index(1));
         }
     }

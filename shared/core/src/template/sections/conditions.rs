@@ -26,6 +26,7 @@ pub fn conditions(
         return Err(Error::new(Code::InternalError, message));
     }
 
+    // The analyzer and the scope get no decided conditions. `{"Condition": name}` asks the evaluator instead.
     let no_conditions_yet = IndexMap::new();
     let section_location = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
     let section_path = Path::Root(&section_location);
@@ -38,6 +39,7 @@ pub fn conditions(
     let lookups = Lookups::default();
     let scope = Scope::before_deploy(template, bound, &no_conditions_yet, pseudo, &lookups);
     let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), in_progress: Vec::new() };
+    // The evaluator keeps its results in the order in which they were needed. This map has them in template order.
     let mut decided = IndexMap::with_capacity(template.conditions.len());
     for name in template.conditions.keys() {
         decided.insert(name.clone(), evaluator.evaluate_named(name, &section_path.key(name))?);
@@ -45,7 +47,9 @@ pub fn conditions(
     Ok(decided)
 }
 
-/// Decides the conditions that depend only on known values, and leaves out the others.
+/// Decides the conditions that depend only on known values. Unlike `conditions`, this function never fails: it leaves
+/// out each condition that cannot be evaluated, also a malformed one. It is used where some parameters may have no
+/// value: in `cdkdctl local`, and before the macros of a template have run.
 pub(crate) fn known_conditions(
     template: &Template,
     bound: &BoundParameters,

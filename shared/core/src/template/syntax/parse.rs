@@ -25,6 +25,8 @@ use crate::template::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
 use crate::template::sections::parameters::Parameter;
 use crate::template::{DeletionPolicy, Output, Resource, Template};
 
+/// This list and the two below only provide the suggestions for a misspelt key. The `match` that reads each object
+/// decides which keys are accepted.
 const SECTIONS: &[&str] = &[
     "AWSTemplateFormatVersion",
     "Description",
