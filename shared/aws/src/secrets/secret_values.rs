@@ -1,4 +1,5 @@
 //! Reads all current and earlier values of secrets, so that `cdkd-scrub` can find where they have leaked into the state as plain text.
+//! The drift check reads them too, to mask them in what AWS returns.
 //!
 //! An old record may have an old value of a secret. Secrets Manager keeps the values of earlier versions, and Systems Manager
 //! the history of a parameter. As everywhere in this crate, the plaintexts stay in memory, and only the
@@ -129,6 +130,7 @@ pub struct SecretValues {
 pub struct SearchedSecrets {
     pub redactor: Redactor,
     /// The secrets of which no value can be read any more, for example because they have been deleted.
+    /// `redactor` cannot find their values, so the drift check uses it only if this set is empty.
     pub lost: BTreeSet<Secret>,
     /// The versions whose values are searched for. With them, `has_new_version` can later detect a rotation.
     pub versions: Vec<SecretVersions>,
@@ -168,6 +170,7 @@ impl SecretValues {
         let mut versions = BTreeSet::new();
         for read in read_secrets.into_iter().flatten() {
             let secret = read.secret;
+            // `read_secret` has filled the cell, so no secret is skipped here.
             let Some(history) = read.history.get() else { continue };
             if !history.is_secret {
                 // The values of a parameter that is not a `SecureString` are not searched for.
@@ -271,9 +274,9 @@ impl SecretValues {
     /// Reads all values of a secret or parameter. `token` is the reference to it, for errors.
     async fn read_history(&self, location: &SecretLocation, token: &str) -> Result<History> {
         let read = if location.is_parameter {
-            self.read_parameter_history(location).await
+            self.read_from_parameter_store(location).await
         } else {
-            self.read_secret_history(location).await
+            self.read_from_secrets_manager(location).await
         };
         match read {
             Ok(history) => Ok(history),
@@ -283,7 +286,7 @@ impl SecretValues {
         }
     }
 
-    async fn read_secret_history(&self, location: &SecretLocation) -> Result<History, Failure> {
+    async fn read_from_secrets_manager(&self, location: &SecretLocation) -> Result<History, Failure> {
         let client = SecretsManager::new(&self.aws.config, &location.region);
         let reads = client.versions(&location.id).await?.into_iter().map(|version| {
             let client = &client;
@@ -306,7 +309,7 @@ impl SecretValues {
         Ok(History { values: values.into_iter().flatten().collect(), is_secret: true })
     }
 
-    async fn read_parameter_history(&self, location: &SecretLocation) -> Result<History, Failure> {
+    async fn read_from_parameter_store(&self, location: &SecretLocation) -> Result<History, Failure> {
         let client = ParameterStore::new(&self.aws.config, &location.region);
         let mut history = History { values: Vec::new(), is_secret: false };
         let input = serde_json::json!({ "Name": location.id, "WithDecryption": true });
@@ -341,6 +344,7 @@ fn add_distinct_fields(searched: &mut Vec<SearchedValue>, mut fields: Vec<Search
 }
 
 /// Whether a failure says that a secret, a parameter or a version does not exist, or that it is marked for deletion.
+/// Secrets Manager reports the latter as `InvalidRequestException`.
 fn is_missing(failure: &Failure) -> bool {
     ["ResourceNotFoundException", "ParameterNotFound", "InvalidRequestException"]
         .contains(&failure.code.as_str())

@@ -1,6 +1,12 @@
 //! The marker of a region is a JSON document in the state bucket, such as `cdkd-bootstrap/eu-west-1.json`. It says that assets are
 //! published to cdkd's own storage in that region, and names the bucket and the repository.
 //!
+//! ```text
+//! {"assetBucket": "cdkd-assets-123456789012-eu-west-1",
+//!  "containerRepo": "cdkd-container-assets-123456789012-eu-west-1",
+//!  "assetSupportVersion": 1, "createdAt": "…"}
+//! ```
+//!
 //! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why there is a marker. The rules for names come
 //! from "General purpose bucket naming rules" in the Amazon S3 User Guide and from `CreateRepository` in the
 //! Amazon ECR API Reference.
@@ -22,6 +28,7 @@ pub fn key(region: &Region) -> String {
 }
 
 /// Returns the key of the empty object which says that a region stays with the storage of `cdk bootstrap` on purpose.
+/// The object turns off the notice that `cdk gc` may delete the assets of that region.
 pub fn opt_out_key(region: &Region) -> String {
     format!("{PREFIX}{region}.no-assets")
 }
@@ -123,7 +130,8 @@ fn invalid_marker(region: &Region, problem: &str) -> Error {
         .hint(hint)
 }
 
-/// The tag of buckets and repositories that `cdkd-bootstrap` has created.
+/// The key and the value of the tag on buckets and repositories that `cdkd-bootstrap` has created. If storage does not
+/// have the default name, only this tag shows that cdkd has created it.
 pub const MADE_BY: (&str, &str) = ("cdkd:made-by", "cdkd-bootstrap");
 
 /// Returns the names of a region's storage for an input that does not choose others.

@@ -4,8 +4,8 @@
 //!
 //! For example, `cdk-hnb659fds-assets-123456789012-eu-west-1` becomes `cdkd-assets-123456789012-eu-west-1`. Keys and tags stay.
 //!
-//! Only storage that `cdk gc` may clear is redirected: buckets and repositories of this account and region
-//! whose names `cdk bootstrap` creates by default, with any qualifier. Names that a user has chosen stay as
+//! Only the *old storage*, which `cdk gc` may clear, is redirected: buckets and repositories of this account and
+//! region whose names `cdk bootstrap` creates by default, with any qualifier. Names that a user has chosen stay as
 //! they are in the assembly.
 //!
 //! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why.
@@ -227,6 +227,7 @@ impl AssetRedirections {
 
     /// Returns the name that this run uses for a bucket or repository of a manifest, with its placeholders filled.
     /// `region` is the region of the destination. A destination in another region than the stack's is not redirected.
+    /// Only a table from `new` can check that, because a deserialized table does not know the region of its stack.
     fn redirect_name(&self, kind: StorageKind, name: &str, region: Option<&str>) -> String {
         let name = self.fill_placeholders(name);
         if let Some(placeholders) = &self.placeholders
@@ -295,6 +296,7 @@ impl AssetRedirections {
         after: &Neighbour<'_>,
         mut visit: impl FnMut(Range<usize>, Action<'t>),
     ) {
+        // Only an empty table has no common ending, and it has no old names either.
         let Some(common_ending) = self.common_ending() else { return };
 
         // The text is searched for the ending that all names share. At each hit, the names that end there are tried.

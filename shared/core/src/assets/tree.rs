@@ -155,6 +155,7 @@ impl<T> FileTree<T> {
         }];
         while let Some(FolderToVisit { folder, path_in_archive, links_followed }) = folders_to_visit.pop() {
             let folder_prefix = if folder.is_empty() { folder } else { format!("{folder}/") };
+            // The paths are sorted, so those below the folder end at the first one without the prefix.
             for (path, node) in self.nodes.range(folder_prefix.clone()..) {
                 let Some(relative_path) = path.strip_prefix(&folder_prefix) else { break };
                 visited_count += 1;
@@ -164,6 +165,7 @@ impl<T> FileTree<T> {
                 if relative_path.contains(LINE_ENDS) {
                     continue;
                 }
+                // The name begins with a slash, which `name_in_archive` removes.
                 let name = format!("{path_in_archive}/{relative_path}");
                 // Each path counts its own links, beginning with those that have led to the folder. A cycle of links
                 // therefore ends at `MAX_LINKS`.
@@ -215,6 +217,7 @@ impl<T> FileTree<T> {
                 context.push((format!(".cdkd-restore/links/{name}"), entry));
                 continue;
             };
+            // The entry of `folder` itself has an empty `name`, so the second condition leaves it out.
             if self.is_empty_folder(inner_folder)
                 && let Some(name) = name.strip_suffix('/')
             {

@@ -5,6 +5,8 @@
 //! [`Values`] has the evaluated properties twice. `properties` has real values, and `NoValue` for each that is not known. `symbolic` has
 //! markers in the place of references, which lead to the assets of the code and the layers.
 //!
+//! `field` returns `Node::Null` for a property that is not set. So `Null` means absent, and `NoValue` means unknown.
+//!
 //! Source: AWS Lambda Developer Guide, "Defined runtime environment variables".
 
 use super::app::App;
@@ -58,6 +60,7 @@ pub enum Runtime {
 pub enum SourceOfCode {
     Folder(String),
     Zip(String),
+    /// The source text from the property `ZipFile`.
     Inline(String),
 }
 
@@ -78,6 +81,7 @@ impl Function {
         }
 
         let environment = field(properties, "Environment");
+        // `field` also returns `Null` for a field of an unknown value, so that case has to be told apart.
         let is_environment_known = *environment != Node::NoValue;
         match field(environment, "Variables") {
             Node::Map(declared) => {

@@ -31,6 +31,7 @@ pub fn pack(value: &Value) -> Value {
     let mut packed = Vec::new();
     match DeflateEncoder::new(value.to_string().as_bytes(), Compression::default()).read_to_end(&mut packed) {
         Ok(_) => STANDARD.encode(packed).into(),
+        // `unpack` also accepts a value that is not packed, and `check_length` refuses it if it is too large.
         Err(_) => value.clone(),
     }
 }

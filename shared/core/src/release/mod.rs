@@ -17,6 +17,16 @@
 //!
 //! [`draft`] calls `plan_stack` for each stack, which asks `choose_handover` about each resource. The result is a
 //! [`HandBack`]. Maps by stack path have the root stack under the empty path.
+//!
+//! The state record is gone after the second phase, so the templates carry what the later steps need in `Metadata`:
+//!
+//! | key | template | content |
+//! |---|---|---|
+//! | `cdkd:deployed` | import | the app's template and settings (`Deployed`), packed if they are large |
+//! | `cdkd:protected` | import | the logical ids that the stack policy has to protect |
+//! | `cdkd:copies` | final | the inline policies whose copies have to be deleted |
+//!
+//! `Effects` and `AddedStatements` add their own data to these templates.
 
 mod checks;
 mod effects;
@@ -245,6 +255,8 @@ fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
 
     let mut policies = Vec::new();
     for (type_name, identifier) in identifiers(state) {
+        // Other kinds of parts are skipped. The identifier of an inline policy is `PolicyName|RoleName`, or the same
+        // with a user or a group.
         let Some(kind_of_owner) = facts(&type_name).migration.inline_policy_of else { continue };
         let Some((name, owner)) = identifier.split_once('|') else { continue };
         policies.push(InlinePolicy {
@@ -269,7 +281,8 @@ pub struct Deployed {
     pub termination_protection: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notification_arns: Vec<String>,
-    /// The stacks from which this one and its nested stacks import.
+    /// The other root stacks from which this one and its nested stacks import exports or read outputs. The final update
+    /// waits for those of them whose release is unfinished. Only the root stack has this list.
     pub needs: Vec<RecordKey>,
     /// The resources to move in from other stacks. A nested stack comes after the nested stacks that it needs.
     pub moved: Vec<MovedResource>,
@@ -286,6 +299,8 @@ pub struct Deployed {
 /// Each reason to refuse the release is added to `obstacles`. Planning continues after most of them, so that the user
 /// sees several at once. If it cannot continue, as with a template that is too large, the result is empty. The plans
 /// may be carried out only if there is no obstacle.
+///
+/// The client adds the obstacles of the other checks itself, such as `check_new_stack_id` and `check_current_imports`.
 pub fn draft(
     account: &Account,
     root: &RecordKey,
@@ -309,6 +324,8 @@ pub fn draft(
 ///
 /// The new id may replace resources of the nested stack, and no change set could show that in advance. CloudFormation
 /// nests the stack only in the second phase, when cdkd's record is already gone.
+///
+/// The caller skips this check if the stack keeps its id (`Observed::keeps_stack_id`).
 pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
     let Some(template) = revision.templates.get(StackPath::root()) else { return Ok(()) };
     let Some(logical_id) = nested_stack_that_gets_stack_id(template) else { return Ok(()) };
@@ -399,7 +416,7 @@ fn nested_too_deeply(key: &RecordKey) -> Error {
     ))
 }
 
-/// Returns the stack name in a stack ARN, cut to the 128 characters that a name may have.
+/// Returns `Web` for `arn:aws:cloudformation:…:stack/Web/<uuid>`, cut to the 128 characters that a name may have.
 fn stack_name_in_arn(stack_id: &str) -> String {
     stack_id.split('/').nth(1).unwrap_or_default().chars().take(128).collect()
 }

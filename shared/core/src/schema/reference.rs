@@ -18,7 +18,8 @@ use crate::name::{Account, Region};
 use crate::resource_types::{self, facts};
 
 /// Returns the identifier of a resource for Cloud Control: the values of the primary identifier, joined by
-/// `|`. Returns `None` if one of them is missing or not a scalar.
+/// `|`. Returns `None` if one of them is missing or not a scalar. A type may have a text for an empty value, such as
+/// `(none)` for an empty base path of API Gateway.
 pub fn identifier(schema: &TypeSchema, model: &Value) -> Option<String> {
     if schema.primary_identifier.is_empty() {
         return None;
@@ -71,7 +72,8 @@ pub fn identifier_of_reference(
     if let Some(identifier_of) = facts(&schema.type_name).identifier.identifier_of_reference {
         let identifier = identifier_of(account, region, reference);
         // For example, the physical id of an EventBridge rule is usually its name, and its identifier is its ARN. But
-        // if CloudFormation has imported the rule, the physical id may already be that ARN.
+        // if CloudFormation has imported the rule, the physical id may already be that ARN. An id of the form
+        // `bus|name` is not the ARN of the rule, even if its first part is an ARN.
         let is_identifier =
             identifier.starts_with("arn:") && reference.starts_with("arn:") && !reference.contains('|');
         return Some(if is_identifier { reference.to_owned() } else { identifier });
@@ -97,6 +99,7 @@ pub(crate) fn identifier_from_physical_id_and_model(
     if is_compound_identifier(schema, reference, model) {
         return Some(reference.to_owned());
     }
+
     if !reference.contains('|')
         && let Some(identifier_of) = facts(type_name).identifier.identifier_of_properties
         && let Some(identifier) = identifier_of(model)
@@ -105,15 +108,16 @@ pub(crate) fn identifier_from_physical_id_and_model(
     }
 
     let mut model = model_with_computed_part(type_name, reference, model);
-    // The identifier from the model counts only if `Ref` would give this physical id for it. The two are compared
-    // through `reference`, because the physical id may have another form than the properties. For example, the physical
-    // id of a DNS record is its name without the last dot.
+    // In the third way, the identifier from the model counts only if `Ref` would give this physical id for it. The two
+    // are compared through `reference`, because the physical id may have another form than the properties. For example,
+    // the physical id of a DNS record is its name without the last dot.
     if let Some(from_model) = identifier(schema, &model)
         && self::reference(type_name, &from_model, &model) == reference
     {
         return Some(from_model);
     }
 
+    // In the fourth way, the physical id is put into the model as one part of the identifier.
     if let Some(property) = property_with_physical_id(schema)
         && let Some(members) = model.as_object_mut()
     {
@@ -123,7 +127,7 @@ pub(crate) fn identifier_from_physical_id_and_model(
         return Some(with_physical_id);
     }
 
-    // The model of a plan does not have all values yet. Then the physical id is taken if it has enough parts.
+    // The model of a plan does not have all values yet. Then the fifth way takes a physical id that has enough parts.
     let has_all_parts = schema.primary_identifier.len() == schema.split_identifier(reference).count();
     has_all_parts.then(|| reference.to_owned())
 }
@@ -266,7 +270,8 @@ pub(crate) fn minted_secrets(type_name: &str) -> &'static [&'static str] {
     facts(type_name).attributes.minted_secrets
 }
 
-/// Whether a text, such as a record, contains the name of a type that has `minted_secrets`.
+/// Whether a text, such as a record, contains the name of a type that has `minted_secrets`. A scrub asks this to decide
+/// whether it has to parse the whole record.
 pub(crate) fn mentions_type_with_minted_secrets(text: &[u8]) -> bool {
     let mut minting = resource_types::all().filter(|facts| !facts.attributes.minted_secrets.is_empty());
     minting.any(|facts| memchr::memmem::find(text, facts.name.as_bytes()).is_some())

@@ -12,7 +12,7 @@ use crate::stack_plan::view::values::json_for_people;
 use crate::text::clipped;
 
 const DELETED: &str = "it was deleted outside of cdkd";
-/// The most characters of a value. The JSON has all of it.
+/// How many characters of a value a warning shows. The plan in JSON has the whole value.
 const LONGEST_VALUE: usize = 300;
 
 /// Returns the warnings that stand below the line of a changing property.
@@ -20,7 +20,8 @@ pub(super) fn below_property(resource: &ResourceView, path: &str) -> Vec<String>
     resource.overwrites.iter().filter(|overwrite| overwrite.path == path).map(warning_without_path).collect()
 }
 
-/// Returns the warnings that belong to no line of a property.
+/// Returns the warnings that belong to no line of a property. For example, a policy document has no such line if its
+/// changed statements are listed instead.
 pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
     let properties = properties_outside_statements(resource);
     let mut warnings = Vec::new();

@@ -47,6 +47,7 @@ pub struct Links {
 ///
 /// Errors of the template are ignored here, because [`crate::template::check()`] reports them.
 pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoParameters) -> Links {
+    // If a value is invalid, the links are collected without any parameters.
     let bound = bind(template, &with_unknown_parameters(template, sources)).unwrap_or_default();
     let mut links = Links::default();
 
@@ -54,6 +55,9 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     // SSM parameter. `fetched` has these names. A version may follow the name, as in `/path/name:3`.
     let ssm_names = bound.fetched.values().filter_map(|name| name.split(':').next());
     links.read_parameters.extend(ssm_names.map(str::to_owned));
+
+    // Dynamic references are searched in the properties as they are written. So they count whatever the conditions
+    // are, but the resources that loops produce are not searched.
     for resource in template.resources.values() {
         links.add_ssm_references(&resource.properties);
     }
@@ -129,6 +133,7 @@ impl Links {
                         self.output_producers.insert(read.source);
                     }
                 }
+                // The arguments are invalid, or their values are not known yet.
                 None => {}
             }
         }

@@ -3,6 +3,8 @@
 //! The *processed* template is the result of the macros. It cannot be deployed again, because the URL of the nested template expires
 //! (AWS Serverless Application Repository API Reference, `CreateCloudFormationTemplate`). So cdkd gives CloudFormation these resources
 //! as the user has written them, and the macros run in each update.
+//!
+//! The *written* template is the one that `GetTemplate` returns for the stage `Original`.
 
 use serde_json::{Map, Value, json};
 
@@ -58,7 +60,8 @@ pub(crate) fn is_regenerated_template_url(template: &Value, logical_id: &str, pr
     is_made_by_macro && property == "TemplateURL"
 }
 
-/// Whether a template has nested stacks, which macros may have made.
+/// Whether a template has nested stacks, which macros may have made. Only then does an adoption read the written
+/// template and call `unexpanded`.
 pub fn has_nested_stacks(processed: &Value) -> bool {
     let mut resources = processed["Resources"].as_object().into_iter().flat_map(Map::values);
     resources.any(|resource| resource["Type"] == NESTED)

@@ -5,6 +5,8 @@
 //! role. The arguments may not depend on resources (requirement E30), and `RoleArn` may contain nothing but literal
 //! text and pseudo parameters, as CDK writes it (requirement G1).
 //!
+//! In the functions below, the parameter `argument` is the whole object, and a `name` selects one of its fields.
+//!
 //! Source: AWS CloudFormation Template Reference Guide, "`Fn::GetStackOutput`" (requirement G11).
 
 use serde_json::Value;
@@ -37,10 +39,12 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     let mut errors = Vec::new();
     let read = output(argument, scope, at, &mut errors);
     Error::all(errors)?;
+    // `output` returns `None` only together with an error, so `read` has a value here.
     scope.imports.output(&read.ok_or_else(|| FUNCTION.malformed(argument, at))?)
 }
 
-/// Evaluates the arguments. If they are wrong, this adds the errors to `errors` and returns `None`.
+/// Evaluates the arguments, and returns which output they name. If they are wrong, this adds the errors to `errors` and
+/// returns `None`. `analysis::reads` also calls it, to list the outputs that a stack needs before the deploy.
 pub(in crate::template) fn output(
     argument: &Value,
     scope: &Scope<'_>,
@@ -153,6 +157,7 @@ fn evaluate_region(
     errors: &mut Vec<Error>,
 ) -> Option<Region> {
     let earlier_error_count = errors.len();
+    // `None` may mean an error, or that the call has no `Region`. Only in the second case does the own region apply.
     let given_region = evaluate_argument("Region", argument, scope, at, errors);
     if errors.len() > earlier_error_count {
         return None;
