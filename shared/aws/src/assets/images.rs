@@ -184,7 +184,9 @@ impl ImageRegistry {
             headers: vec![("authorization", authorization.clone())],
             body: String::new(),
         };
-        match http::send(&self.config, None, request, registry_error).await {
+        // The header `Authorization` has the login, so the request is not signed.
+        let signing_service = None;
+        match http::send(&self.config, signing_service, request, registry_error).await {
             // `201 Created` means that the repository has the layer now.
             Ok(response) if response.status == 201 => Ok(true),
             Err(failure) if !matches!(failure.status, Some(400..=404)) => {
@@ -221,7 +223,8 @@ impl ImageRegistry {
         Ok(StoredLayer { registry: self, url: response.download_url.unwrap_or_default() })
     }
 
-    /// Starts to upload a layer or a configuration. `size` is the largest size that it may have, in bytes.
+    /// Starts to upload a layer, or the configuration of an image, which ECR stores like a layer. `size` is the largest
+    /// size that it may have, in bytes.
     pub async fn begin_upload<'a>(&'a self, repository: &'a str, size: u64) -> Result<LayerUpload<'a>> {
         let request = self.ecr.initiate_layer_upload().registry_id(&self.account).repository_name(repository);
         let response =
@@ -263,7 +266,9 @@ impl ImageRegistry {
             .await;
         let Err(error) = response else { return Ok(digest(manifest.as_bytes())) };
         match (error.as_service_error(), tag) {
+            // This very manifest has been published already.
             (Some(PutImageError::ImageAlreadyExistsException(_)), _) => Ok(digest(manifest.as_bytes())),
+            // The tag is immutable, and another manifest has it.
             (Some(PutImageError::ImageTagAlreadyExistsException(_)), Some(tag)) => {
                 let found = self.manifests(repository, &[tag]).await?;
                 match found.get(tag) {
@@ -281,9 +286,12 @@ impl StoredLayer<'_> {
     pub async fn read(&self, range: Range<u64>) -> Result<Vec<u8>> {
         let range = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
         let request = Request { headers: vec![("range", range)], ..Request::new("GET", &self.url) };
+        // The URL is presigned, so the request is not signed again.
+        let signing_service = None;
         // The error body is ignored, because it may repeat the presigned URL.
         let response =
-            http::send(&self.registry.config, None, request, |_| ErrorMetadata::builder().build()).await;
+            http::send(&self.registry.config, signing_service, request, |_| ErrorMetadata::builder().build())
+                .await;
         response.map(|response| response.body).map_err(|failure| {
             let region = &self.registry.region;
             let message = format!(

@@ -27,7 +27,8 @@ use crate::text::quoted;
 use crate::value::MASK;
 use crate::{json, schema};
 
-/// The name of the error detail that holds the flag with which the user can accept an obstacle.
+/// The name of the error detail that holds the flag with which the user can accept an obstacle, such as
+/// `--recreate Api/Seed`. An obstacle without this detail cannot be accepted.
 pub const ACCEPTED_BY: &str = "acceptedBy";
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
@@ -149,6 +150,8 @@ fn resource_of_unfinished_move(record: &Record) -> Option<ResourceAddress> {
 pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<String, Value>) -> Result<()> {
     // The record has, for each imported export, the digests of the values that the stack's resources may still have.
     for (name, values_in_use) in holds::on_record(record) {
+        // Only a known difference is refused. So an export without a current value is skipped, and so is a value in use
+        // whose digest was not recorded.
         let Some(current) = exports.get(&name) else { continue };
         let mut digests_in_use = values_in_use.iter().filter_map(|provenance| provenance.value.as_ref());
         if digests_in_use.any(|digest_in_use| *digest_in_use != digest(current)) {
@@ -271,7 +274,8 @@ pub fn obstacles_of_new_user_data(plan: &HandBack, accepted: &[String]) -> Vec<E
 }
 
 /// Returns the error for a *drawn name*: a value that a handler has generated, and may generate differently in a
-/// second create. Returns `None` if the handler has only repeated one of its properties.
+/// second create. Returns `None` if the handler has only repeated one of its properties, because the second create gets
+/// the same properties. `alternative_hint` ends the hint, and says how to accept the risk instead.
 fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hint: &str) -> Option<Error> {
     let DrawnName { source: Source { stack, logical_id, attribute }, consequence, is_secret } = name;
     let (expression, value) = match attribute {
@@ -313,8 +317,9 @@ fn is_value_of_a_property(state: &ResourceState, value: &Value) -> bool {
     properties.values().any(|property| property == value)
 }
 
-/// Returns a create-only property that refers to an attribute store, where cdkd keeps secret attributes.
-/// CloudFormation would import the reference, and then see the property as changed.
+/// Returns the address of a resource and the path of its create-only property, if that property refers to an attribute
+/// store, where cdkd keeps secret attributes. CloudFormation would import the reference, and then see the property as
+/// changed.
 fn create_only_property_from_store(record: &Record) -> Option<(&ResourceAddress, String)> {
     for (logical_id, state) in record.resource_states() {
         let Some(schema) = schema::lookup(state.type_name()) else { continue };

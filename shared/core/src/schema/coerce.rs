@@ -5,6 +5,9 @@
 //! boolean and a list of objects. Position 1 describes these objects, which have a string and an integer. The member
 //! `*` stands for all names that are not listed.
 //!
+//! The signs after a name are its *shape*: nothing for a string, `#` for an integer, `%` for a number, `?` for a
+//! boolean and `-` for any value. `:1` is the object at position 1, and `[` is a list of the shape that follows.
+//!
 //! The functions here get the entries as `object_shapes`, and the `position` of the current one.
 
 use serde_json::{Map, Number, Value};
@@ -85,7 +88,8 @@ fn parse_number(text: &str) -> Option<Number> {
 }
 
 /// Returns the path of the first value that does not have the type that the schema names, such as a list in the place
-/// of a boolean. Code that reads it as that type would take it for false, or for absent.
+/// of a boolean. `direct_calls` asks this before it builds a request for a service's own API, because it would take
+/// such a value for false, or for absent.
 ///
 /// Unlike `coerce`, this function skips the values that only the member `*` describes. A boolean in a string counts as
 /// a misfit, unless `coerce` has converted it before.

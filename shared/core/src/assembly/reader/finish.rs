@@ -33,10 +33,10 @@ impl AssemblyReader {
             ..Selection::default()
         };
 
-        let annotated_errors = self.add_selected_stacks(selector, &mut selection)?;
+        let synthesis_errors = self.add_selected_stacks(selector, &mut selection)?;
         add_stacks_of_app(selector, &mut selection);
 
-        check_annotations(&annotated_errors)?;
+        check_annotations(&synthesis_errors)?;
         if let Some(report) = self.documents.get(validation::REPORT) {
             validation::check(report, &mut selection)?;
         }
@@ -148,6 +148,7 @@ impl AssemblyReader {
 
 /// Lists all stacks that the app has in this account, and which of them are not selected. `selection` already has the selected stacks.
 fn add_stacks_of_app(selector: &StackSelector, selection: &mut Selection) {
+    // At first, every stack counts as unselected. The second loop takes out the selected ones.
     for (index, stack) in selector.assembly.stacks.iter().enumerate() {
         let Some(key) = selector.key_in_own_account(index) else { continue };
         selection.stack_paths.insert(key.clone(), stack.artifact.display_name.clone());

@@ -1,5 +1,8 @@
-//! This module compares the rewrite with a reference implementation that is slow but simple: it evaluates an
-//! expression first and then replaces names in the finished text.
+//! This property test compares the rewrite with a reference implementation that is slow but simple.
+//!
+//! The rewrite replaces the old bucket `FROM` by `TO` in an expression, where the name may be spread over several
+//! parts. The reference evaluates the expression first, and then replaces the name in the finished text. Both ways
+//! must lead to the same text.
 
 use proptest::prelude::*;
 use serde_json::Map;
@@ -13,6 +16,8 @@ const UNKNOWN: char = 'U';
 
 const ACCOUNT: &str = "123456789012";
 
+/// Returns the value of a parameter that the rewrite knows. `P` is a letter, which makes an adjacent name longer, and
+/// `S` is a slash, which ends it.
 fn constant(name: &str) -> Option<&'static str> {
     match name {
         "AWS::AccountId" => Some(ACCOUNT),
@@ -23,7 +28,7 @@ fn constant(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Evaluates an expression. Parts that are not constant are marked with their names, so that two results can
+/// Evaluates an expression. A part that is not constant keeps its name, as in `U<Res.Arn>U`, so that two results can
 /// be compared.
 fn evaluate(value: &Value) -> String {
     match value {
@@ -76,7 +81,8 @@ fn look_up(name: &str, variables: Option<&Map<String, Value>>) -> String {
     constant(name).map_or_else(|| format!("{UNKNOWN}<{name}>{UNKNOWN}"), str::to_owned)
 }
 
-/// Replaces the names in a finished text.
+/// Replaces `FROM` in a finished text wherever it is a complete name, and not a part of a longer one such as `my-FROM`
+/// or `FROM.backup`. This restates the rules of `matching` for the characters that the generators below produce.
 fn redirect_text(text: &str) -> String {
     let mut result = String::new();
     let mut rest = text;
@@ -99,6 +105,7 @@ fn redirect_text(text: &str) -> String {
     result + rest
 }
 
+/// Generates the old name, fragments that may join to form it, and characters that may or may not end a name.
 fn text() -> impl Strategy<Value = String> {
     prop_oneof![
         6 => Just(FROM.to_owned()),
@@ -112,7 +119,8 @@ fn text() -> impl Strategy<Value = String> {
     ]
 }
 
-/// The text of a `Fn::Sub`.
+/// Generates the text of a `Fn::Sub`. `V` and `W` are the variables that `expression` defines in the list form of the
+/// call. Elsewhere they are unknown, like `Other`.
 fn sub_text() -> impl Strategy<Value = String> {
     let variable = prop_oneof![
         Just("${AWS::AccountId}"),

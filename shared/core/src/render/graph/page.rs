@@ -17,8 +17,11 @@ use crate::html::{escaped, fill};
 use crate::text::{clipped, several};
 
 const PAGE: &str = include_str!("page.html");
-/// The most characters of a label, and its height in pixels.
+/// How many characters of a stack name a box shows. `layout.rs` limits the width of a box to the same number.
+const LONGEST_NAME: usize = 60;
+/// How many characters the label of a line may have.
 const LONGEST_LABEL: usize = 24;
+/// The height of a label in pixels.
 const LABEL_HEIGHT: f64 = 14.0;
 /// A wide drawing shrinks to fit the window. Below this scale its names could not be read, so it scrolls instead.
 const SMALLEST_SCALE: f64 = 0.65;
@@ -51,6 +54,7 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
         several(count_reads(Kind::Import) + count_reads(Kind::CfnImport), "import"),
         several(count_reads(Kind::OutputRead), "Fn::GetStackOutput reference")
     );
+    // The first text of each pair is what `Read::problem` returns.
     for (problem, phrase) in [("old value", "still using an old value"), ("missing", "missing")] {
         let count = count_problems(problem);
         if count > 0 {
@@ -106,6 +110,7 @@ fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String
         }
 
         let class = css_class(line);
+        // The script of the page matches these indices with the `data-at` of the boxes.
         let end_attributes = format!("data-from=\"{from}\" data-to=\"{to}\"");
         let title = escaped(&readable_names(line).join(", "));
         let _ = writeln!(
@@ -205,13 +210,15 @@ fn short_label(line: &Line<'_>) -> String {
 
 /// Shortens a name so that it fits into the widest box.
 fn shortened(name: &str) -> String {
-    if name.chars().count() <= 60 {
+    if name.chars().count() <= LONGEST_NAME {
         return name.to_owned();
     }
-    let begin: String = name.chars().take(59).collect();
+    let begin: String = name.chars().take(LONGEST_NAME - 1).collect();
     format!("{begin}…")
 }
 
+/// Returns the classes by which `page.html` styles a line. An import is solid, `weak` is dashed, `foreign` is dotted,
+/// and `problem` changes the colour.
 fn css_class(line: &Line<'_>) -> String {
     let kind = match line.kind {
         Kind::Import => "",

@@ -89,6 +89,7 @@ fn edit_one_text(expression: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edit>)
                 // An untouched call may contain texts of its own, such as the branches of an `Fn::If`.
                 None => edit_texts(call, find_edits),
             },
+            // All items of an `Fn::Join` share its separator, so it cannot be edited in one place.
             Segment::Separator(_) => {}
         }
     }
@@ -137,7 +138,7 @@ fn collect_segments<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
     }
 }
 
-/// Appends the segments of an `Fn::Join` or an `Fn::Sub`.
+/// Appends the segments of an `Fn::Join` or an `Fn::Sub`. A malformed call has no segments, and so is not edited.
 fn collect_segments_of_call<'v>(function: &str, argument: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
     match (function, argument) {
         ("Fn::Join", Value::Array(arguments)) => {
@@ -149,7 +150,7 @@ fn collect_segments_of_call<'v>(function: &str, argument: &'v mut Value, segment
                 collect_segments(item, segments);
             }
         }
-        // What remains are the two forms of `Fn::Sub`.
+        // What remains are the two forms of `Fn::Sub`: a list of a text and its variables, or only a text.
         (_, Value::Array(arguments)) => {
             let [Value::String(text), variables] = arguments.as_mut_slice() else { return };
             segments.push(Segment::Text(text));

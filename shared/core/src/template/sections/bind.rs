@@ -191,7 +191,7 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
         if parameter.no_echo {
             bound.no_echo.push(name.clone());
         }
-        // `pattern` cannot compile some Java syntax, such as the look-ahead in `(?!aws).*`.
+        // `Parameter::pattern` returns `None` for some Java syntax, such as the look-ahead in `(?!aws).*`.
         let has_unsupported_pattern = parameter.allowed_pattern.is_some() && parameter.pattern().is_none();
         if has_unsupported_pattern {
             bound.unmatched.push(name.clone());
@@ -199,6 +199,7 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
         match choose_value(name, parameter, sources) {
             Ok((origin, node)) => {
                 // The value of a parameter of an SSM type is only a name, which `fill_from_ssm` looks up later.
+                // A name that is not plain text, such as an unknown one, cannot be looked up and goes into `values`.
                 if let Some(plain) = node.as_plain()
                     && parameter.is_fetched()
                 {
@@ -264,6 +265,8 @@ pub(crate) fn choose_value(
         let default = parse_value(name, parameter, &Value::from(default))?;
         refuse_plaintext(name, parameter, &default, SecretRule::OnlyReferences, "default")?;
     }
+
+    // A passed value is already evaluated, so it is converted instead of parsed, and has a laxer rule for secrets.
     if let Some(node) = sources.passed.get(name) {
         let node = convert_passed_value(name, parameter, node)?;
         refuse_plaintext(name, parameter, &node, SecretRule::AnyReference, "value")?;
@@ -373,6 +376,9 @@ fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Resul
 
 /// Whether a run would refuse `value`, because the parameter is `NoEcho` and the value has plain text. `declaration` is
 /// the parameter's entry in the section `Parameters`. The client asks this before it starts a run.
+///
+/// The run itself decides with `refuse_plaintext`. This function works on the unparsed declaration, and accepts a comma
+/// between references even if the parameter is not a list.
 pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool {
     let is_no_echo =
         crate::json::scalar(&declaration["NoEcho"]).is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
