@@ -117,7 +117,7 @@ fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s St
 }
 
 /// Returns the resources that the run need not wait for, so that AWS may still work on them when the run ends. An
-/// example is a new `CloudFront` distribution, unless a step needs it to be done. `needs` says what each step waits for.
+/// example is a new CloudFront distribution, unless a step needs it to be done. `needs` says what each step waits for.
 ///
 /// The `exported` resources have to be finished. An importing cdkd stack waits for a resource by itself, but a
 /// CloudFormation stack that imports from a proxy stack cannot. So the caller passes these resources only if the stack
