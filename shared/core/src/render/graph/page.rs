@@ -235,7 +235,7 @@ fn rows(drawing: &Drawing<'_>) -> String {
         let kind_in_words = match line.kind {
             Kind::Import => "import",
             Kind::OutputRead => "output",
-            Kind::CfnImport => "import by CloudFormation",
+            Kind::CfnImport => "import from CloudFormation",
         };
         let problem = line.problem.map(|problem| format!("<span class=\"old\">{problem}</span>"));
         let _ = writeln!(
