@@ -44,7 +44,7 @@ pub struct StackChanges {
 impl StackChanges {
     /// Compares the recorded exports with `listing`, the outputs that the stack will have.
     ///
-    /// `before` is the record as the function [`before`](super::before) returns it. `references` are the resources to
+    /// `before` is the record as [`super::with_withdrawn_exports_restored`] returns it. `references` are the resources to
     /// which the outputs refer, and `doomed` are the resources that the plan replaces or deletes.
     pub fn new(
         before: &Record,

@@ -121,7 +121,7 @@ impl Evaluation {
     /// `stack_id` is for a stack that has no id on record.
     ///
     /// # Errors
-    /// Returns the errors of [`StackTree::outputs`] and [`exports::publish`].
+    /// Returns the errors of [`StackTree::outputs`] and [`exports::to_published`].
     pub fn evaluate(
         plan: &Plan,
         bound: &BoundStack,
