@@ -112,14 +112,11 @@ pub(crate) struct OwnMetadata {
     pub residue: List<String>,
     /// Set in a pending delete that a failed create or a rollback has left. It says whether cdkd is sure to have created the resource.
     pub remnant: Field<Taint>,
-    /// For a Lambda version or an API deployment, the digest of the resources that it has captured (its *sources*). A mismatch shows
-    /// that a run has changed a source and has ended before it made the next version or deployment.
-    ///
-    /// Three words can stand in the place of the digest:
-    ///
-    /// - `withLeftovers` means that the clean-up deletes some of the sources.
-    /// - `imported` means that an imported source did not have the app's properties yet.
-    /// - `withOldSecret` means that it has captured an earlier value of a secret, or code that was patched by hand.
+    /// For a Lambda version or an API deployment, the digest of the resources that it has captured (its *sources*). A
+    /// mismatch shows that a run has changed a source and has ended before it made the next version or deployment.
+    /// Three words can stand in the place of the digest. `withLeftovers` means that the clean-up deletes some of the
+    /// sources. `imported` means that an imported source did not have the app's properties yet. `withOldSecret` means
+    /// that it has captured an earlier value of a secret, or code that was patched by hand.
     pub source_digest: Field<String>,
     /// The digest of the code that a Lambda version has captured. The word `unknown` marks a version or an API
     /// deployment that cdkd did not create. Its `sourceDigest` describes the sources as cdkd found them, which may not
