@@ -254,7 +254,7 @@ fn nobody_gets_a_watched_export_or_the_stacks_before_the_alarm_has_rolled_back_m
     let execution = start_watching(&world, next, input);
     assert!(world.held("AlarmsFront").contains(":AlarmsBack-Q-"));
     let refused = world.try_deploy(consumer("AlarmsOutside", &["alarms-new"])).refused("ExportNotFound");
-    assert!(refused["hint"].as_str().unwrap().contains("a deploy of `AlarmsBack`"), "{refused}");
+    assert!(refused["hint"].as_str().unwrap().contains("a deploy or destroy of `AlarmsBack`"), "{refused}");
     let waiting = world.start_deploy(first(), json!({ "options": { "lockWaitSeconds": 300 } }));
     alarm.go_off();
     rolled_back(&world, &execution);
