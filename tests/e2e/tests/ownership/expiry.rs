@@ -34,6 +34,8 @@ fn a_stack_whose_first_deploy_has_failed_expires_with_its_producer() {
     let input = json!({ "appName": "preview", "expireIn": "1s", "options": { "rollback": false } });
     world.deploy_with(app, input).refused("ProvisioningFailed");
 
+    // The deploy may have ended within the second that the stacks live.
+    std::thread::sleep(Duration::from_secs(1));
     let reason = "PreviewData (us-east-1) has expired, but these stacks need it: PreviewApi";
     run(world.aws.api(), &["status"]).shows(reason);
     assert!(run(world.aws.api(), &["doctor"]).result.contains(reason));

@@ -435,6 +435,8 @@ fn direct_calls_and_cloud_control_manage_the_same_resources() {
     let direct = ["Role", "Profile", "Queue", "Rule", "Log", "Key", "Alias", "Topic", "Subscription"];
     for (name, first) in [("DirectFirst", true), ("ControlFirst", false)] {
         let world = world();
+        // On a fast machine, the update may come before Cloud Control finds the queue of the first deploy.
+        world.change_settings(&json!({ "resource_delay": 0 }));
         let api = world.aws.api();
         let by_control = |mark: u64| {
             world.mutations(mark).iter().filter(|mutation| mutation.contains("Resource ")).count()
