@@ -19,6 +19,7 @@ use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::drift::not_compared::NotCompared;
 use cdkd_core::drift::observations::{self, DriftBaseline};
 use cdkd_core::drift::report::CheckedStack;
+use cdkd_core::drift::secrets::hide_marked_properties;
 use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::run::Run;
@@ -182,7 +183,9 @@ impl Checker<'_> {
                     // An observation stays until the resource is deployed again or its drift is accepted, so that each
                     // check compares with the same values.
                     if observations.earlier_model(resource).is_none() {
-                        new_observations.set(resource, observation_from_model(resource, &findings.model));
+                        let mut observation = observation_from_model(resource, &findings.model);
+                        hide_marked_properties(&record, resource, &mut observation);
+                        new_observations.set(resource, observation);
                     }
                     checked.changed.extend(findings.changes(resource));
                     checked.not_compared.extend(findings.not_compared);

@@ -12,6 +12,7 @@ use crate::json::edit_strings;
 use crate::secrets::chance::{KnownTexts, is_arn, is_plain_word_or_number};
 use crate::secrets::redactor::Redactor;
 use crate::stack_plan::live::compare::Differences;
+use crate::stack_plan::live::resource::Resource;
 use crate::stack_plan::live::shown::HIDDEN;
 use crate::state::Record;
 use crate::value::Secret;
@@ -23,6 +24,24 @@ pub fn secrets_of(record: &Record) -> BTreeSet<Secret> {
         secrets.extend(state.parsed_properties().secrets().into_iter().cloned());
     }
     secrets
+}
+
+/// Hides what may be a secret in those live properties of a resource that the record marks as changed by hand.
+///
+/// For example, an imported queue still has a value that an earlier deploy took from a secret. The app no longer refers
+/// to that secret, so no search for the secrets of the stack would find the value.
+pub fn hide_marked_properties(record: &Record, resource: &Resource, model: &mut Value) {
+    if resource.accepted.is_empty() {
+        return;
+    }
+
+    let unknown_plaintexts = None;
+    let secrets = StackSecrets::new(record, unknown_plaintexts);
+    for name in &resource.accepted {
+        if let Some(value) = model.get_mut(name) {
+            secrets.hide(value);
+        }
+    }
 }
 
 /// Recognizes and hides the texts that may contain a secret of one stack.
