@@ -146,6 +146,14 @@ impl ResourceAddress {
         is_below(self, nested_stack)
     }
 
+    /// Returns the two resources of one template that are, or contain, this resource and `other`: `A~B` and `A~Topic`
+    /// for `A~B~Queue` and `A~Topic`. There are none if one of the two is or contains the other.
+    pub fn siblings_with(&self, other: &Self) -> Option<(Self, Self)> {
+        let own_line = self.ancestors().chain([self.clone()]);
+        let other_line = other.ancestors().chain([other.clone()]);
+        own_line.zip(other_line).find(|(own, other)| own != other)
+    }
+
     /// Returns the address by which a plan knows one of the pending deletes of this resource.
     #[must_use]
     pub fn pending_delete(&self, number: usize) -> Self {
@@ -220,6 +228,19 @@ mod tests {
 
     fn key(stack: &str) -> RecordKey {
         RecordKey::parse(stack, "us-east-1").unwrap()
+    }
+
+    #[test]
+    fn two_resources_have_siblings_in_their_innermost_common_stack() {
+        let siblings = |one: &str, other: &str| {
+            let (one, other) = ResourceAddress::from(one).siblings_with(&other.into())?;
+            Some(format!("{one} {other}"))
+        };
+
+        assert_eq!(siblings("Queue", "Topic").unwrap(), "Queue Topic");
+        assert_eq!(siblings("Queue", "A~B~Topic").unwrap(), "Queue A");
+        assert_eq!(siblings("A~B~Queue", "A~Topic").unwrap(), "A~B A~Topic");
+        assert_eq!(siblings("A", "A~Topic"), None);
     }
 
     #[test]

@@ -228,8 +228,7 @@ pub fn arrivals(
     moves: &[Move],
 ) -> Vec<Change> {
     let mut changes = Vec::new();
-    // A *user* is a resource of this stack that refers to an arriving resource. This maps each user to those arrivals.
-    let mut arrivals_by_user = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
+    let mut new_dependencies = NewDependencies::default();
     for (moved, state) in in_transit {
         // An earlier call may have added the resource already.
         let is_destination_occupied = record.view(moved.to.address()).is_some();
@@ -265,21 +264,50 @@ pub fn arrivals(
 
         if moved.crosses_stacks() {
             for user in users_of(record, moved.to.address(), &state) {
-                arrivals_by_user.entry(user).or_default().push(moved.to.address().clone());
+                new_dependencies.add(record, user, moved.to.address());
             }
         }
         changes.push(Change::Put { address: moved.to.address().clone(), state });
     }
 
-    // Let each user depend on the arrived resources, so that it is deleted before them.
-    for (user, arrived) in arrivals_by_user {
-        let Some(mut state) = record.resource(user) else { continue };
-        let dependencies: IndexSet<ResourceAddress> =
-            state.dependency_list().into_iter().chain(arrived).collect();
-        state.set_dependencies(&Vec::from_iter(dependencies));
-        changes.push(Change::Put { address: user.to_owned(), state });
-    }
+    changes.extend(new_dependencies.into_changes(record));
     changes
+}
+
+/// The dependencies that make a stack delete the [users](users_of) of arriving resources before those resources.
+#[derive(Default)]
+struct NewDependencies {
+    by_dependent: IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+}
+
+impl NewDependencies {
+    fn add(&mut self, record: &Record, user: &ResourceAddress, arriving: &ResourceAddress) {
+        // A record stores only the dependencies within its own stack. So as in a template, a nested stack stands for
+        // the resources in it.
+        let Some((dependent, dependency)) = user.siblings_with(arriving) else { return };
+
+        let dependencies_of = |address: &ResourceAddress| {
+            let mut all = record.view(address).map(ResourceState::dependency_list).unwrap_or_default();
+            all.extend(self.by_dependent.get(address).into_iter().flatten().cloned());
+            all
+        };
+        let closes_cycle = reachable([dependency.clone()], dependencies_of).contains(&dependent);
+        if !closes_cycle {
+            self.by_dependent.entry(dependent).or_default().push(dependency);
+        }
+    }
+
+    fn into_changes(self, record: &Record) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (address, added) in self.by_dependent {
+            let Some(mut state) = record.resource(&address) else { continue };
+            let dependencies: IndexSet<ResourceAddress> =
+                state.dependency_list().into_iter().chain(added).collect();
+            state.set_dependencies(&Vec::from_iter(dependencies));
+            changes.push(Change::Put { address, state });
+        }
+        changes
+    }
 }
 
 /// Returns the changes that finish [reversed](Move::reversed) moves, once all resources have arrived. No deploy is
