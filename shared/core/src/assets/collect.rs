@@ -218,11 +218,15 @@ pub fn denied(destination: Destination<'_>, permission: &str, aws_message: &str,
         ),
     };
 
+    // Only AWS knows which kind of policy has denied the call. The response to a `HEAD` request has no message.
+    let quotation =
+        if aws_message.is_empty() { String::new() } else { format!(" (AWS says: {aws_message})") };
+
     Error::new(
         Code::AccessDenied,
         format!(
             "asset `{asset}` could not be published as `{key}` to {kind} `{storage}`: `{permission}` is \
-             denied{explanation}"
+             denied{explanation}{quotation}"
         ),
     )
     .hint(hint)
@@ -410,7 +414,7 @@ mod tests {
                 error.message().contains(permission) && error.message().contains(&file.bucket),
                 "{error}"
             );
-            assert!(error.message().contains("`Fn/Code`"), "{error}");
+            assert!(error.message().contains("`Fn/Code`") && error.message().contains(said), "{error}");
             assert!(error.hint_text().unwrap().contains(hint), "{error:?}");
             assert_eq!(error.details()["permission"], permission);
         }
