@@ -7,7 +7,7 @@ use cdkd_aws::references::View;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, StackValues};
 use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{Request, Selection};
-use cdkd_core::error::Cause;
+use cdkd_core::error::{Cause, Kind};
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::Options;
 use cdkd_core::input::triggers::RollbackTriggers;
@@ -46,6 +46,19 @@ pub(crate) struct Findings<'f> {
     /// The execution that has expanded the macros. It is normally this execution. A run that deploys a saved plan
     /// reuses the expansions of the dry run that made the plan, so it is then that dry run.
     pub expanded_by: String,
+    /// The errors with which a real run would have failed by now. Only a dry run gets this far with any.
+    refusals: Vec<Error>,
+}
+
+impl Findings<'_> {
+    /// Puts the refusals of a dry run before an error that ends it, because it then has no plan in which to report them.
+    pub fn with_refusals(&self, error: Error) -> Error {
+        if error.kind() == Kind::Retryable {
+            return error;
+        }
+        let all = self.refusals.iter().cloned().chain([error.clone()]).collect();
+        Error::all(all).err().unwrap_or(error)
+    }
 }
 
 /// Returns the stacks that the input selects from its source.
@@ -120,7 +133,13 @@ pub(crate) async fn expand_and_check<'i>(
     // meant to take its stacks from CloudFormation.
     let records =
         if deploys_uploaded_app { owners::read_records(invocation, &selection).await? } else { Vec::new() };
-    let task = deploy_task(invocation, &records, input, &adoption).await?;
+    let refusals = owners::refusals_of_cloudformation_stacks(invocation, &records).await?;
+    // A real run fails with the refusals here. But somebody may try cdkd with a dry run on an app that CloudFormation
+    // has deployed. So a dry run goes on, and reports the refusals together with its plan.
+    if !input.options.dry_run {
+        Error::all(refusals.clone())?;
+    }
+    let task = deploy_task(&records, input, &adoption, &refusals);
     // A rollback has checked the owners of its resources in `rollback::read_stacks`.
     if rollback.is_none() {
         owners::check_resources_to_import(invocation, &selection, input).await?;
@@ -139,31 +158,24 @@ pub(crate) async fn expand_and_check<'i>(
     let rollback_stacks = rollback.map(|rollback| rollback.stacks);
     let stacks =
         SourceStacks { input, account, selection, members, records, emptied, rollback: rollback_stacks };
-    Ok((stacks, Findings { templates, upload, task, constructs, adoption, macros, expanded_by }))
+    Ok((stacks, Findings { templates, upload, task, constructs, adoption, macros, expanded_by, refusals }))
 }
 
-/// Returns what the input asks of the run as a whole. Refuses the stacks in `records` that CloudFormation has deployed.
+/// Returns what the input asks of the run as a whole.
 ///
 /// `records` is empty unless the run deploys an uploaded assembly. The task's rollback alarms cover only these stacks.
-async fn deploy_task(
-    invocation: &Invocation,
+fn deploy_task(
     records: &Records,
     input: &DeployInput,
     adoption: &Adoption,
-) -> Result<DeployTask> {
-    let refusals = owners::refusals_of_cloudformation_stacks(invocation, records).await?;
+    refusals: &[Error],
+) -> DeployTask {
     let refusal_causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
-    // A real run fails with the refusals here. But somebody may try cdkd with a dry run on an app that CloudFormation
-    // has deployed. So a dry run goes on, and reports the refusals together with its plan.
-    if !input.options.dry_run {
-        Error::all(refusals)?;
-    }
-
     let triggers = RollbackTriggers::combine(
         records.iter().filter_map(|(_, record)| rollback_triggers(input, record.as_ref())),
     );
 
-    Ok(DeployTask {
+    DeployTask {
         // An adoption is never rolled back automatically: a rollback deletes what the run has created, and an adoption
         // creates nothing.
         options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
@@ -174,7 +186,7 @@ async fn deploy_task(
         pending_outputs: input.pending_outputs.clone(),
         refusals: refusal_causes,
         ..DeployTask::default()
-    })
+    }
 }
 
 /// Returns the rollback alarms of a stack. Unless the input names some, the stack keeps those of its last deploy.

@@ -40,7 +40,7 @@ pub(crate) async fn write(
     findings: Findings<'_>,
 ) -> Result<Response> {
     let RunRequest { run, input_json, input, approved } = request;
-    let Findings { templates, upload, mut task, constructs, adoption, macros, expanded_by } = findings;
+    let Findings { templates, upload, mut task, constructs, adoption, macros, expanded_by, .. } = findings;
     let allowed_roles = &invocation.settings.stack_roles;
     let rules = &invocation.settings.rules;
 

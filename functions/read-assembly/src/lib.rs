@@ -124,7 +124,9 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
         selection,
     ))
     .await?;
-    let stacks = Box::pin(deployed::read_and_select(&invocation, source_stacks)).await?;
+    let stacks = Box::pin(deployed::read_and_select(&invocation, source_stacks))
+        .await
+        .map_err(|error| findings.with_refusals(error))?;
     // A renamed stack inherits parameter values from its old name. This fails if its macros have run without them.
     findings.macros.check_inherited(&stacks.selection, &stacks.inherited)?;
 
