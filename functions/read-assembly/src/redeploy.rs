@@ -85,6 +85,10 @@ pub(crate) async fn read_stack(
 async fn read_revision(invocation: &Invocation, key: &RecordKey) -> Result<(Record, Revision)> {
     let tree = invocation.state.records().tree(key, &[]).await?;
     let revisions = invocation.state.revisions(key);
-    let revision = revisions.read(&revisions.source(tree.all()), Fetched::new()).await?;
+    let source = revisions.source(tree.all());
+    let revision = revisions.read(&source, Fetched::new()).await?;
+    if !source.is_stored() {
+        revision.check_nested_templates(key)?;
+    }
     Ok((tree.merged().unwrap_or_else(|| Record::new(key)), revision))
 }

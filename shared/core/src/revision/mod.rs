@@ -29,9 +29,10 @@ use crate::assembly::description::{StackDescription, TEMPLATE_FILE};
 use crate::assembly::manifests::constructs::{path_in, without_default_child};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
+use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
 use crate::input::options::is_default;
-use crate::name::RoleArn;
+use crate::name::{RecordKey, RoleArn};
 use crate::resource_types::facts;
 use crate::state::tree::NESTED;
 use crate::state::{AppMembership, ProxySettings};
@@ -115,6 +116,30 @@ impl Revision {
             }
         }
         paths
+    }
+
+    /// Refuses a revision that lacks the template of a nested stack, and so cannot be deployed. That happens only if it
+    /// was assembled from the templates that an earlier version of cdkd kept, which are deleted with their stacks.
+    ///
+    /// # Errors
+    /// Returns `RevisionMismatch`.
+    pub fn check_nested_templates(&self, key: &RecordKey) -> Result<()> {
+        for (path, template) in &self.templates {
+            let required: Vec<&str> = required_resources(template).collect();
+            for logical_id in nested_stacks(template) {
+                let nested_path = path.child(logical_id);
+                if required.contains(&logical_id) && !self.templates.contains_key(&nested_path) {
+                    let message = format!(
+                        "the saved template of {key} cannot be used: its nested stack `{nested_path}` was deleted, and \
+                         with it the template of that stack"
+                    );
+                    return Err(
+                        Error::new(Code::RevisionMismatch, message).hint("deploy its app with cdkd first")
+                    );
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the description from which a cloud assembly for this stack is made, so that it can be deployed without

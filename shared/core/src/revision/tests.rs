@@ -184,6 +184,21 @@ fn a_revision_is_built_from_what_an_earlier_version_has_kept() {
 }
 
 #[test]
+fn a_revision_without_the_template_of_a_nested_stack_cannot_be_deployed() {
+    let mut revision = revision();
+    revision.check_nested_templates(&key()).unwrap();
+
+    revision.templates.remove("Child");
+    let error = revision.check_nested_templates(&key()).unwrap_err();
+    assert_eq!(error.code(), Code::RevisionMismatch);
+    assert!(error.message().contains("`Child`"), "{error}");
+
+    // A nested stack whose condition is false has never had a template.
+    revision.templates.get_mut("").unwrap()["Resources"]["Child"]["Condition"] = json!("Off");
+    revision.check_nested_templates(&key()).unwrap();
+}
+
+#[test]
 fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
     let mut record = Record::new(&key());
     let deleted = |record: &Record| {
