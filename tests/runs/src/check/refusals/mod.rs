@@ -29,7 +29,7 @@ use cdkd_core::timestamp::millis;
 
 use super::view::Seen;
 use super::{COMPLETE, Invariant, Scene, Violation};
-use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
+use crate::app::{INNER, Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
 use crate::aws::cloud::{Operation, QUEUE, Refusal, text};
 use crate::aws::{CDK_BUCKET, LEAKED, reference_to, settings};
 use crate::history::Rule;
@@ -235,8 +235,18 @@ impl<'a> PlannedStacks<'a> {
                 let is_switched_off = |name: &StackName| {
                     self.seen(*name).ids.contains_key(OPTIONAL) && self.condition_may_be(*name, false)
                 };
+                // An earlier version of cdkd has kept the template of a nested stack only beside its record.
+                let lacks_nested_template = |name: StackName| {
+                    let seen = self.seen(name);
+                    let is_nested_stack_destroyed = seen.is_being_destroyed
+                        && checker.published(name).is_some_and(Stack::has_nested)
+                        && !seen.ids.keys().any(|path| path.starts_with(INNER));
+                    is_nested_stack_destroyed && !checker.past.has_revision(name)
+                };
                 intent.command == Command::Redeploy
-                    && self.any_stack(|name| !checker.can_follow(name) || is_switched_off(&name))
+                    && self.any_stack(|name| {
+                        !checker.can_follow(name) || is_switched_off(&name) || lacks_nested_template(name)
+                    })
             }
             // Finishing the calls of a run that died changes the records from which the plan was made.
             "PlanOutdated" => {
