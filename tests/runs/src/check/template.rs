@@ -416,7 +416,18 @@ impl Scene<'_> {
                 && !self.has_other_origin(name, import)
                 && values.iter().all(|value| self.after.export(import).is_some_and(|(_, now)| now == value))
         };
+        // An earlier stack of the run may change an SSM parameter. So the values of a stack that looks one up are not
+        // known until its turn, and the plan has to include its consumers.
+        let looks_up_switch = |version: &usize| {
+            self.checker.versions[*version]
+                .optional
+                .as_ref()
+                .is_some_and(|optional| optional.switch.is_some())
+        };
+        let are_values_known =
+            run.intent.versions.len() == 1 || !run.intent.versions.values().any(looks_up_switch);
         let is_spared = self.is_calm()
+            && are_values_known
             && !run.intent.moves
             && !self.checker.has_earlier_records
             && STACKS.iter().all(|other| *other == name || self.checker.is_settled(*other))
