@@ -277,6 +277,9 @@ pub struct Deploy {
     /// Whether new stacks expire after an hour.
     #[serde(skip_serializing_if = "is_default")]
     pub expires: bool,
+    /// Whether it removes the expiry of its stacks, with `--expire-in never`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub never_expires: bool,
     /// Whether an alarm goes off, if the deploy watches one.
     #[serde(skip_serializing_if = "is_default")]
     pub alarm: Option<bool>,

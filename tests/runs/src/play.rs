@@ -569,6 +569,7 @@ impl Player<'_> {
         let may_be_renamed = deploy.moves_equal
             && app_name.is_some()
             && stacks.iter().any(|name| !view.stack(*name).has_record);
+        let expire_in = if deploy.never_expires { Some("never") } else { deploy.expires.then_some("1h") };
         let input = json!({
             "assembly": assembly, "stacks": named, "options": deploy.options, "adopt": existing,
             "parameters": parameter.as_ref().map(|word| json!({ "*": { WORD: word } })),
@@ -577,7 +578,7 @@ impl Player<'_> {
             "recreate": recreate.as_ref().map(|pair| [&pair.0]), "allowDataLoss": losses,
             "appName": app_name, "prune": deploy.prunes, "noEarlyCreates": deploy.no_early_creates,
             "stopToAsk": deploy.stops_to_ask, "importExistingResources": imports_existing,
-            "expireIn": deploy.expires.then_some("1h"), "startedBy": format!("team-{}", deploy.app),
+            "expireIn": expire_in, "startedBy": format!("team-{}", deploy.app),
             "rollbackTriggers": deploy.alarm.map(|_| json!({ "alarmArns": [ALARM], "monitoringTimeMinutes": 1 })),
             "moveResources": moves.then(|| tidied(json!({ "auto": deploy.moves_equal, "resources": mapping }))),
         });

@@ -237,6 +237,7 @@ fn with_hint(deploy: &Deploy, hint: &str) -> Deploy {
     }
     next.moves_equal |= names(["--moves", "moveResources"]);
     next.adopts_resources |= names(["--adopt", "`adopt`"]);
+    next.never_expires |= hint.contains("--expire-in never");
     next.prunes |= names(["--prune", "`prune`"]);
 
     for value in hint.split("--allow-data-loss ").skip(1) {
