@@ -24,7 +24,7 @@ use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::run::Run;
 use cdkd_core::stack_plan::live::compare::observed;
-use cdkd_core::stack_plan::live::resource::{Resource, readable_resources};
+use cdkd_core::stack_plan::live::resource::{NotRead, Resource, readable_resources};
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, NextCommand, Result, provider, schema};
@@ -273,7 +273,9 @@ pub(crate) fn split_resources(record: &Record, account: &Account, region: &Regio
         let parts = match readable_resources(logical_id, state) {
             // The resource is a leftover: it has left the template, and waits for its delete. No template says what it
             // should be, so a revert could not undo its drift.
-            Ok(_) if deploy.has_left_over(logical_id) => Err("the app no longer has it"),
+            Ok(_) if deploy.has_left_over(logical_id) => {
+                Err(NotRead::NotComparable { reason: "the app no longer has it" })
+            }
             parts => parts,
         };
         match parts {
@@ -282,10 +284,8 @@ pub(crate) fn split_resources(record: &Record, account: &Account, region: &Regio
                 part.identifier = provider::with_account_and_region(&part.identifier, account, region);
                 part.with_defaults()
             })),
-            // The reason is empty for a nested stack. The report leaves it out, because its resources have states of
-            // their own.
-            Err("") => {}
-            Err(reason) => {
+            Err(NotRead::NestedStack) => {}
+            Err(NotRead::NotComparable { reason }) => {
                 not_compared.push(NotCompared::new(
                     logical_id.to_string(),
                     state.type_name().to_owned(),

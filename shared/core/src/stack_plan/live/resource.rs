@@ -74,24 +74,32 @@ impl Resource {
     }
 }
 
+/// Why nothing is read for a resource state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotRead {
+    /// The resources of a nested stack have resource states of their own.
+    NestedStack,
+    NotComparable {
+        reason: &'static str,
+    },
+}
+
 /// Returns what has to be read for a resource state.
-///
-/// # Errors
-/// Says in words why the resource cannot be compared. The reason is empty for a nested stack, whose resources have
-/// resource states of their own.
 pub fn readable_resources(
     address: &ResourceAddress,
     state: &ResourceState,
-) -> Result<Vec<Resource>, &'static str> {
+) -> Result<Vec<Resource>, NotRead> {
     let type_name = state.type_name();
     if type_name == NESTED {
-        return Err("");
+        return Err(NotRead::NestedStack);
     }
     if schema::is_custom(type_name) {
-        return Err("it is a custom resource, which cannot be checked for drift");
+        return Err(NotRead::NotComparable {
+            reason: "it is a custom resource, which cannot be checked for drift",
+        });
     }
     if state.is_unfinished() {
-        return Err("its creation has not finished");
+        return Err(NotRead::NotComparable { reason: "its creation has not finished" });
     }
 
     let new_resource =
@@ -120,11 +128,12 @@ pub fn readable_resources(
         schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
     let is_read_through_service = direct_calls::lacks_cloud_control(type_name);
     if !has_read_handler && !is_read_through_service {
-        return Err("AWS does not support reading resources of this type");
+        return Err(NotRead::NotComparable { reason: "AWS does not support reading resources of this type" });
     }
 
-    let identifier =
-        identifier_for_read(state).ok_or("cdkd does not know the identifier with which to read it")?;
+    let identifier = identifier_for_read(state).ok_or(NotRead::NotComparable {
+        reason: "cdkd does not know the identifier with which to read it",
+    })?;
 
     // CDK gives most permissions and traffic rules through other resources, so the template often does not set the
     // lists of a role or a security group. The comparison ignores a property that is not deployed. With an empty list,
@@ -192,8 +201,12 @@ mod tests {
         let earlier = json!({"DelaySeconds": 5, "VisibilityTimeout": 60});
         assert_eq!(*queue.expected(Some(&earlier)), json!({"DelaySeconds": 1, "VisibilityTimeout": 60}));
         assert_eq!(*queue.expected(None), json!({"DelaySeconds": 1}));
-        assert_eq!(read(NESTED, json!({})), Err(""));
-        assert!(read("Custom::Thing", json!({})).unwrap_err().contains("custom resource"));
-        assert!(read("AWS::IAM::AccessKey", json!({})).unwrap_err().contains("does not support"));
+        assert_eq!(read(NESTED, json!({})), Err(NotRead::NestedStack));
+        for (type_name, expected) in
+            [("Custom::Thing", "custom resource"), ("AWS::IAM::AccessKey", "does not support")]
+        {
+            let not_read = read(type_name, json!({})).unwrap_err();
+            assert!(matches!(not_read, NotRead::NotComparable { reason } if reason.contains(expected)));
+        }
     }
 }
