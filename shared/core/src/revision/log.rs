@@ -134,8 +134,8 @@ impl Confirmation {
             name: run_name.to_owned(),
             at: Timestamp::from_millis(at.parse().ok()?),
             kind: RunKind::Deploy,
-            // The key names no owner. `None` would mean that the run has no summary, but a confirmation is one.
-            owner: Some(String::new()),
+            owner: None,
+            has_summary: true,
             object_key: object_key.to_owned(),
             changed: BTreeSet::new(),
         };
@@ -159,8 +159,10 @@ pub struct LoggedRun {
     pub name: String,
     pub at: Timestamp,
     pub kind: RunKind,
-    /// See [`owner_of`]. A run that is only in the histories has none.
+    /// See [`owner_of`]. The key of a confirmation or of a history entry names none.
     pub owner: Option<String>,
+    /// A run without a summary is known only from the histories of its stacks.
+    pub has_summary: bool,
     /// The key of its summary, or else that of one of its entries.
     pub object_key: String,
     /// The stacks that the run has changed, except for those that were only redeployed to get new imported values.
@@ -176,6 +178,7 @@ impl LoggedRun {
             at,
             kind,
             owner: Some(owner),
+            has_summary: true,
             object_key: object_key.to_owned(),
             changed: BTreeSet::new(),
         })
@@ -188,6 +191,7 @@ impl LoggedRun {
             at: entry.time(),
             kind: entry.occasion,
             owner: None,
+            has_summary: false,
             object_key: entry.object_key(stack, prefix),
             changed: BTreeSet::new(),
         }
@@ -377,10 +381,9 @@ impl Log {
     ) -> Vec<&str> {
         let mut object_keys = Vec::new();
         for run in &self.runs {
-            let has_summary = run.owner.is_some();
             // `changed` is filled from the history entries of the run, so it is empty once they are deleted.
             let is_in_a_history = !run.changed.is_empty();
-            if !has_summary || is_in_a_history {
+            if !run.has_summary || is_in_a_history {
                 continue;
             }
 

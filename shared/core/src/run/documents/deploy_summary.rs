@@ -131,11 +131,10 @@ impl DeploySummary {
     /// # Errors
     /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this version of cdkd cannot read.
     pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
-        // The key of a summary has the *owner* of its run, a digest of the app or the caller. A run without an owner is
-        // not in the log, and is known only from the history of a stack. `body` is then that history entry.
-        let parsed = match run.owner {
-            Some(_) => format::read(body),
-            None => format::read(body).map(|entry| Self::from_entry(run, entry)),
+        let parsed = if run.has_summary {
+            format::read(body)
+        } else {
+            format::read(body).map(|entry| Self::from_entry(run, entry))
         };
         parsed.map_err(|why| why.into_error(&format!("`{}`", run.object_key), "roll back to another deploy"))
     }
