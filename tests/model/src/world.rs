@@ -147,6 +147,10 @@ pub struct World {
 pub const QUEUE: &str = "AWS::SQS::Queue";
 pub const PARAMETER: &str = "AWS::SSM::Parameter";
 
+fn conditional_reply(condition_holds: bool) -> Reply {
+    if condition_holds { Reply::Written } else { Reply::ConditionFailed }
+}
+
 impl World {
     pub fn journal(&self, key: &RecordKey) -> Journal {
         // Does the same as `journal::read`, but without JSON documents, because every third state needs the journal.
@@ -173,18 +177,24 @@ impl World {
             }
             Effect::CreateLock(lock) => {
                 let free = !self.locks.contains_key(key);
-                Reply::Written(free.then(|| self.put_lock(key, lock.clone())))
+                if free {
+                    self.put_lock(key, lock.clone());
+                }
+                conditional_reply(free)
             }
             Effect::ReplaceLock { lock, etag } => {
                 let same = self.has_lock(key, etag);
-                Reply::Written(same.then(|| self.put_lock(key, lock.clone())))
+                if same {
+                    self.put_lock(key, lock.clone());
+                }
+                conditional_reply(same)
             }
             Effect::DeleteLock { etag } => {
                 let same = self.has_lock(key, etag);
                 if same {
                     self.locks.remove(key);
                 }
-                Reply::Written(same.then(String::new))
+                conditional_reply(same)
             }
             Effect::AskExecution(execution) => Reply::Execution(if self.ended.contains(execution) {
                 Liveness::Ended
@@ -202,7 +212,7 @@ impl World {
                 if free {
                     journal.insert(*number, Print::new(entries.clone()));
                 }
-                Reply::Written(free.then(String::new))
+                conditional_reply(free)
             }
             Effect::RemoveJournalObject { number } => {
                 self.journals.entry(key.clone()).or_default().remove(number);
@@ -221,28 +231,24 @@ impl World {
         })
     }
 
-    /// Returns the `ETag` of the object if it is already as a conditional write would make it.
-    pub fn is_there(&self, key: &RecordKey, effect: &Effect) -> Option<String> {
+    /// Whether the object is already as a conditional write would make it.
+    pub fn is_there(&self, key: &RecordKey, effect: &Effect) -> bool {
         let lock = self.locks.get(key);
         match effect {
             Effect::CreateLock(ours) | Effect::ReplaceLock { lock: ours, .. } => {
-                lock.filter(|there| ***there == *ours).map(Print::etag)
+                lock.is_some_and(|there| **there == *ours)
             }
-            Effect::DeleteLock { .. } => lock.is_none().then(String::new),
+            Effect::DeleteLock { .. } => lock.is_none(),
             Effect::WriteJournal { number, entries } => {
                 let there = self.journals.get(key).and_then(|journal| journal.get(number));
-                there.filter(|there| ***there == *entries).map(Print::etag)
+                there.is_some_and(|there| **there == *entries)
             }
-            _ => None,
+            _ => false,
         }
     }
 
-    /// Stores a lock and returns its `ETag`.
-    pub fn put_lock(&mut self, key: &RecordKey, lock: Lock) -> String {
-        let lock = Print::new(lock);
-        let etag = lock.etag();
-        self.locks.insert(key.clone(), lock);
-        etag
+    pub fn put_lock(&mut self, key: &RecordKey, lock: Lock) {
+        self.locks.insert(key.clone(), Print::new(lock));
     }
 
     fn has_lock(&self, key: &RecordKey, etag: &str) -> bool {

@@ -131,8 +131,7 @@ impl LockAndJournal<'_> {
     async fn delete_lock(&self, etag: &str) -> Result<Reply> {
         let is_deleted =
             self.invocation.aws.store.delete_matching(self.bucket(), &self.lock_key(), etag).await?;
-        // `Some` reports success. It is empty, because a delete has no `ETag`.
-        Ok(Reply::Written(is_deleted.then(String::new)))
+        Ok(if is_deleted { Reply::Written } else { Reply::ConditionFailed })
     }
 
     async fn delete_old_lock_versions(&self) -> Result<Reply> {
@@ -154,12 +153,10 @@ impl LockAndJournal<'_> {
         Ok(Reply::Done)
     }
 
-    /// Writes an object. The reply has its new `ETag`, or none if the condition did not hold.
     async fn write(&self, object_key: &str, body: Vec<u8>, condition: Condition<'_>) -> Result<Reply> {
-        let etag = match self.invocation.aws.store.put(self.bucket(), object_key, body, condition).await? {
-            Written::Yes(etag) => Some(etag),
-            Written::ConditionFailed | Written::Gone => None,
-        };
-        Ok(Reply::Written(etag))
+        match self.invocation.aws.store.put(self.bucket(), object_key, body, condition).await? {
+            Written::Yes(_) => Ok(Reply::Written),
+            Written::ConditionFailed | Written::Gone => Ok(Reply::ConditionFailed),
+        }
     }
 }

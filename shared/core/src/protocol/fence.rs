@@ -29,7 +29,7 @@
 //! A machine may run another one inside itself, such as [`Hold`] to check the lock. `step(now, Vec::new())` starts the
 //! inner machine, which has no replies to handle yet. A method named `continue_…` passes on the requests of the inner
 //! machine, and goes on when the inner machine has ended. The output of `Hold` says whether it has renewed the lock.
-//! The reply `Written(None)` means that another writer was faster.
+//! The reply `ConditionFailed` means that another writer was faster.
 
 use std::time::Duration;
 
@@ -431,16 +431,16 @@ impl Machine for Enter {
         // Each of the other states has requested exactly one effect.
         match (state, only(replies)) {
             (Entering::ReadingJournal, Reply::Journal(journal)) => self.store_fence(now, journal),
-            (Entering::StoringFence { found, until, busy_until }, Reply::Written(Some(_))) => {
+            (Entering::StoringFence { found, until, busy_until }, Reply::Written) => {
                 self.after_fence_stored(now, found, until, busy_until)
             }
-            (Entering::Renewing { entered, until }, Reply::Written(Some(_))) => {
+            (Entering::Renewing { entered, until }, Reply::Written) => {
                 self.after_fence_renewed(now, entered, until)
             }
             // Another invocation wrote this number first. This one reads the journal again and stores its
             // fence behind that entry. But first it checks the lock: if another run has the stack by now, the
             // fence would hold up that run.
-            (Entering::StoringFence { .. } | Entering::Renewing { .. }, Reply::Written(None)) => {
+            (Entering::StoringFence { .. } | Entering::Renewing { .. }, Reply::ConditionFailed) => {
                 let hold = self.lease.lock_check();
                 self.continue_lock_check(hold.step(now, Vec::new()))
             }
@@ -509,8 +509,8 @@ impl Machine for Append {
             }
             Appending::ReadingLock(hold) => self.continue_lock_check(hold.step(now, replies)),
             Appending::Writing => match only(replies) {
-                Reply::Written(Some(_)) => Next::End(Ok(())),
-                Reply::Written(None) => {
+                Reply::Written => Next::End(Ok(())),
+                Reply::ConditionFailed => {
                     let hold = self.hold.clone();
                     self.continue_lock_check(hold.step(now, Vec::new()))
                 }
@@ -590,8 +590,8 @@ impl Machine for FenceOff {
                 let write = Effect::WriteJournal { number, entries: self.entries.clone() };
                 Next::go(self, write)
             }
-            (FencingOff::Writing, Reply::Written(Some(_))) => Next::End(Ok(())),
-            (FencingOff::Writing, Reply::Written(None)) => self.list_journal(),
+            (FencingOff::Writing, Reply::Written) => Next::End(Ok(())),
+            (FencingOff::Writing, Reply::ConditionFailed) => self.list_journal(),
             (_, reply) => Next::unexpected(reply),
         }
     }

@@ -7,7 +7,7 @@
 //! machine that takes or renews the lock reads it again.
 //!
 //! The machines are [`Acquire`], [`Hold`], [`Unlock`] and [`ForceUnlock`]. In each, `enter_state` enters a state and
-//! requests the effect whose reply that state handles. The reply `Written(None)` means that another writer was faster.
+//! requests the effect whose reply that state handles. The reply `ConditionFailed` means that another writer was faster.
 //!
 //! The state bucket is versioned, so each write of a lock leaves an old version. `DeleteOldLockVersions` removes those.
 
@@ -121,13 +121,13 @@ impl Machine for Acquire {
         }
         match (self.state.clone(), only(replies)) {
             (Acquiring::ReadingLock, Reply::Lock(found)) => self.act_on_lock(now, found),
-            (Acquiring::Creating, Reply::Written(Some(_))) => {
+            (Acquiring::Creating, Reply::Written) => {
                 Next::End(Ok(Taken { nonce: self.owner.nonce, was_already_locked: false }))
             }
-            (Acquiring::TakingOver, Reply::Written(Some(_))) => {
+            (Acquiring::TakingOver, Reply::Written) => {
                 Next::End(Ok(Taken { nonce: self.owner.nonce, was_already_locked: true }))
             }
-            (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_lock(),
+            (Acquiring::Creating | Acquiring::TakingOver, Reply::ConditionFailed) => self.read_lock(),
             (Acquiring::AskingAboutExecution(execution), Reply::Execution(liveness)) => {
                 // The lock is read again, and `decide` then gets this answer together with the current lock.
                 self.execution_status = Some((execution, liveness));
@@ -236,11 +236,11 @@ impl Machine for Hold {
         }
         match (self.state, only(replies)) {
             (Holding::ReadingLock, Reply::Lock(found)) => self.check_and_renew(now, found),
-            (Holding::Renewing, Reply::Written(Some(_))) => {
+            (Holding::Renewing, Reply::Written) => {
                 self.enter_state(Holding::RemovingOldVersions, Effect::DeleteOldLockVersions)
             }
             // Another step of the run may have renewed the lock just now.
-            (Holding::Renewing, Reply::Written(None)) => self.read_lock(),
+            (Holding::Renewing, Reply::ConditionFailed) => self.read_lock(),
             (Holding::RemovingOldVersions, Reply::Done) => {
                 let was_renewed = true;
                 Next::End(Ok(was_renewed))
@@ -299,13 +299,12 @@ impl Machine for Unlock {
                 self.enter_state(Unlocking::Deleting, Effect::DeleteLock { etag })
             }
             // Another step of the run may have renewed the lock since it was read.
-            (Unlocking::Deleting, Reply::Written(None)) if self.reads < MAX_READS => self.read_lock(),
+            (Unlocking::Deleting, Reply::ConditionFailed) if self.reads < MAX_READS => self.read_lock(),
             // The lock is unreadable, belongs to someone else, or keeps changing. So it stays.
-            (Unlocking::ReadingLock, Reply::Lock(Some(_))) | (Unlocking::Deleting, Reply::Written(None)) => {
-                Next::End(Ok(()))
-            }
+            (Unlocking::ReadingLock, Reply::Lock(Some(_)))
+            | (Unlocking::Deleting, Reply::ConditionFailed) => Next::End(Ok(())),
             // If the lock is gone, an earlier try may have died before it removed the old versions.
-            (Unlocking::ReadingLock, Reply::Lock(None)) | (Unlocking::Deleting, Reply::Written(Some(_))) => {
+            (Unlocking::ReadingLock, Reply::Lock(None)) | (Unlocking::Deleting, Reply::Written) => {
                 self.enter_state(Unlocking::RemovingOldVersions, Effect::DeleteOldLockVersions)
             }
             (Unlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(())),
@@ -436,10 +435,10 @@ impl Machine for ForceUnlock {
             (ForceUnlocking::AskingAboutExecution, Reply::Execution(liveness)) => {
                 self.fence_off_if_owner_is_dead(now, liveness)
             }
-            (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {
+            (ForceUnlocking::Deleting, Reply::Written) => {
                 self.enter_state(ForceUnlocking::RemovingOldVersions, Effect::DeleteOldLockVersions)
             }
-            (ForceUnlocking::Deleting, Reply::Written(None)) => Next::failed(self.lock_changed_error()),
+            (ForceUnlocking::Deleting, Reply::ConditionFailed) => Next::failed(self.lock_changed_error()),
             (ForceUnlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(Some(self.broken()))),
             (_, reply) => Next::unexpected(reply),
         }

@@ -51,11 +51,11 @@ pub enum Next<M: Machine> {
 pub enum Effect {
     /// Reads the lock of a stack. The response is [`Reply::Lock`].
     ReadLock(RecordKey),
-    /// Creates the lock with `If-None-Match: *`. The response is [`Reply::Written`].
+    /// Creates the lock with `If-None-Match: *`. The response is [`Reply::Written`] or [`Reply::ConditionFailed`].
     CreateLock(Lock),
-    /// Replaces the lock with `If-Match`. The response is [`Reply::Written`].
+    /// Replaces the lock with `If-Match`. The response is [`Reply::Written`] or [`Reply::ConditionFailed`].
     ReplaceLock { lock: Lock, etag: String },
-    /// Deletes the lock with `If-Match`. The response is [`Reply::Written`].
+    /// Deletes the lock with `If-Match`. The response is [`Reply::Written`] or [`Reply::ConditionFailed`].
     DeleteLock { etag: String },
     /// Deletes the old S3 versions of the lock, which the versioned bucket keeps after each write (requirement L10).
     /// The response is [`Reply::Done`].
@@ -66,7 +66,7 @@ pub enum Effect {
     ReadJournal,
     /// Lists the objects of the journal. The response is [`Reply::LastJournalObject`].
     ListJournal,
-    /// Creates an object of the journal with `If-None-Match: *`. The response is [`Reply::Written`].
+    /// Creates an object of the journal with `If-None-Match: *`. The response is [`Reply::Written`] or [`Reply::ConditionFailed`].
     WriteJournal { number: u64, entries: Vec<Entry> },
     /// Removes one object of the journal, with all entries in it. The response is [`Reply::Done`].
     RemoveJournalObject { number: u64 },
@@ -147,9 +147,10 @@ pub enum Reply {
     Done,
     /// The lock, if there is one, even if it cannot be read.
     Lock(Option<FoundLock>),
-    /// `Some` means that the conditional write has succeeded. It has the new `ETag`, which is empty after a delete.
-    /// `None` means that the condition did not hold, because another writer was faster.
-    Written(Option<String>),
+    /// The conditional write or delete has succeeded.
+    Written,
+    /// The condition of the write or delete did not hold, because another writer was faster.
+    ConditionFailed,
     /// Whether the Step Functions execution is still running.
     Execution(Liveness),
     Journal(Journal),

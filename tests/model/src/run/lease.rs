@@ -38,7 +38,7 @@ impl Run {
         let taken = world.journals.get(&key).is_some_and(|journal| journal.contains_key(&number));
         // Until it has entered the stack, an invocation does not renew its fence.
         let enters = matches!(self.step(), Some(Step::Enter | Step::TakeOver));
-        if enters || self.memory.until.is_none() || (taken && world.is_there(&key, &own).is_none()) {
+        if enters || self.memory.until.is_none() || (taken && !world.is_there(&key, &own)) {
             return;
         }
         let lease = self.lease();

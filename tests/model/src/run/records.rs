@@ -162,7 +162,7 @@ impl Run {
         }
         let entries: Vec<Entry> = changes.into_iter().map(Entry::Change).collect();
         let write = Effect::WriteJournal { number: self.memory.next, entries: entries.clone() };
-        if let Some(Reply::Written(Some(_))) = self.carry_out(world, write, switched) {
+        if let Some(Reply::Written) = self.carry_out(world, write, switched) {
             self.noted(entries);
             return Some(Ok(()));
         }

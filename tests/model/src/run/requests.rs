@@ -39,10 +39,10 @@ impl Run {
         let own = self.key().clone();
         if let Some(mut reply) = world.documents(&own, &effect) {
             let lost = std::mem::take(&mut self.memory.lost) && !off(Safeguard::OwnWrite);
-            if lost && matches!(reply, Reply::Written(None)) {
-                reply = Reply::Written(world.is_there(&own, &effect));
+            if lost && matches!(reply, Reply::ConditionFailed) && world.is_there(&own, &effect) {
+                reply = Reply::Written;
             }
-            if let (Effect::WriteJournal { number, entries }, Reply::Written(Some(_))) = (&effect, &reply)
+            if let (Effect::WriteJournal { number, entries }, Reply::Written) = (&effect, &reply)
                 && let [Entry::Fence { deadline, .. } | Entry::Renewal { deadline, .. }] = entries.as_slice()
             {
                 self.memory.next = number + 1;
