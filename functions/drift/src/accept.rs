@@ -25,9 +25,8 @@ use cdkd_core::stack_plan::changes::snapshots::{
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::owners::accept_items;
 use cdkd_core::stack_plan::live::resource::Resource;
-use cdkd_core::state::{Change, Deploy, Record, ResourceState};
+use cdkd_core::state::{Change, Deploy, FormerName, Record, ResourceState};
 use cdkd_core::{Result, schema};
-use serde_json::Value;
 
 use crate::check::{Checker, observation_from_model, split_resources};
 use crate::findings::{Findings, ReadOutcome};
@@ -77,7 +76,9 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
         if let Some(mut deploy) = records.record.deploy() {
-            deploy.former_names.extend(former_names);
+            for (address, name) in &former_names {
+                deploy.set_former_name(address, name);
+            }
             records.record.set_deploy(&Deploy { has_accepted_changes: true, ..deploy });
         }
         records.save().await?;
@@ -201,14 +202,14 @@ impl<'r> NewStates<'r> {
     }
 
     /// Returns the physical names of the deleted resources by address, so that the next deploy can reuse them.
-    fn names_of_deleted(&self) -> Vec<(String, Value)> {
+    fn names_of_deleted(&self) -> Vec<(ResourceAddress, FormerName)> {
         let mut names_by_address = Vec::new();
         for (address, new_state) in &self.states {
             if new_state.is_none()
                 && let Some(recorded_state) = self.record.view(address)
-                && let Some(names) = recorded_state.former_names()
+                && let Some(name) = recorded_state.former_name()
             {
-                names_by_address.push((address.clone().into(), names));
+                names_by_address.push((address.clone(), name));
             }
         }
         names_by_address

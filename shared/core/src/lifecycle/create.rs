@@ -24,7 +24,6 @@ use crate::address::ResourceAddress;
 use crate::direct_calls::{self, Operation};
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
-use crate::json;
 use crate::json::strings;
 use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{End, Request, failed_call};
@@ -39,7 +38,7 @@ use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
 use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::stack_plan::{self, Step};
-use crate::state::{Change, DeletionPolicy, Origin, ProvisionedBy, ResourceState};
+use crate::state::{Change, DeletionPolicy, FormerName, Origin, ProvisionedBy, ResourceState};
 
 /// The name that a resource gets if its template has none.
 pub(super) enum Name {
@@ -246,8 +245,10 @@ impl Deploy<'_> {
             return None;
         }
         let deploy = self.engine.record().deploy()?;
-        let names_by_type = deploy.former_names.get(target.address)?;
-        names_by_type.get(target.type_name().as_str()).and_then(json::scalar)
+        match deploy.former_name(target.address)? {
+            FormerName::Generated { type_name, name } if type_name == *target.type_name() => Some(name),
+            FormerName::Generated { .. } | FormerName::Given(_) => None,
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod change;
 mod checksum;
 pub mod conversion;
 pub(crate) mod field;
+mod former_name;
 mod given_up;
 pub mod lock;
 mod metadata;
@@ -28,6 +29,7 @@ mod unanswered;
 
 pub use change::Change;
 pub use field::Object;
+pub use former_name::FormerName;
 pub use metadata::Taint;
 pub use moves::{Arrival, ResourceLocation};
 pub use origin::Origin;
@@ -39,7 +41,7 @@ pub use references::{
     CfnImport, CfnOutputRead, Dependency, Entry, Import, OutputRead, ProxySettings, ReadValues,
     RetiredExports,
 };
-pub use resource_state::{GIVEN_NAME, ProvisionedBy, ResourceState, is_same};
+pub use resource_state::{ProvisionedBy, ResourceState, is_same};
 
 #[expect(deprecated, reason = "programs name it by this path")]
 pub use crate::compatibility::Row;

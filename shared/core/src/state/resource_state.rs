@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::field::{Field, List, Object, convert, present};
+use super::former_name::FormerName;
 use super::metadata::{Attempted, Metadata, OwnMetadata, Part};
 use super::policy::DeletionPolicy;
 use crate::address::ResourceAddress;
@@ -38,10 +39,6 @@ use crate::schema;
 use crate::schema::{changed, is_harmful_to_resend};
 use crate::secrets::pattern::Pattern;
 use crate::value::MASK;
-
-/// The key for a name from the template in [`ResourceState::former_names`]. The key for a generated name is a resource
-/// type, such as `AWS::S3::Bucket`, so the two cannot collide.
-pub const GIVEN_NAME: &str = "given";
 
 /// The entry of a record for one resource.
 #[serde_with::apply(
@@ -542,18 +539,15 @@ impl ResourceState {
     }
 
     /// Returns the name that the next deploy can reuse if somebody has deleted the resource by hand.
-    ///
-    /// A generated name is returned under its type, as in `{"AWS::S3::Bucket": "web-logs-1a2b"}`. A name from the
-    /// template is returned under the key [`GIVEN_NAME`], but only if the name is also the physical id.
-    pub fn former_names(&self) -> Option<Value> {
+    pub fn former_name(&self) -> Option<FormerName> {
         if let Some(name) = self.generated_name() {
-            return Some(json!({ self.type_name(): name }));
+            return Some(FormerName::Generated { type_name: self.type_name().clone(), name });
         }
 
         let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
         let id = self.id();
         let is_id_the_given_name = self.properties()[&property] == id.as_str();
-        is_id_the_given_name.then(|| json!({ GIVEN_NAME: id }))
+        is_id_the_given_name.then(|| FormerName::Given(id.to_string()))
     }
 
     /// Returns 0 for the first physical resource of a logical id, and one more after each replacement.

@@ -16,7 +16,7 @@ use crate::resource_types::{decides_stream, facts, is_table_stream};
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath};
 use crate::stack_plan::{Operation, Step};
-use crate::state::{GIVEN_NAME, ResourceState};
+use crate::state::{FormerName, ResourceState};
 use crate::template::ChangeLikelihood;
 use crate::value::{MASK, Node, strictly_equal};
 
@@ -202,20 +202,23 @@ impl Creation {
     }
 
     /// Predicts `Ref` for a resource that somebody has deleted by hand, and that is created again under its former name. Returns
-    /// `None` unless `Ref` is that name. `former_names` is the result of [`ResourceState::former_names`].
-    pub fn former_reference(&self, former_names: &Value) -> Option<Node> {
+    /// `None` unless `Ref` is that name.
+    pub fn former_reference(&self, former_name: &FormerName) -> Option<Node> {
         let schema = schema::lookup(&self.type_name)?;
         let property = &schema.name.as_ref()?.property;
 
-        let name = match self.desired.get(property) {
-            // The template sets no name, so the resource gets its former generated name again.
-            None => former_names.get(self.type_name.as_str())?,
-            // The template sets a name, which has to be the one that the deleted resource had.
-            Some(name_in_template) => {
-                former_names.get(GIVEN_NAME).filter(|former| *former == name_in_template)?
+        let name_in_template = self.desired.get(property);
+        let (name, is_reused) = match former_name {
+            FormerName::Generated { type_name, name } => {
+                (name.as_str(), name_in_template.is_none() && *type_name == self.type_name)
+            }
+            FormerName::Given(name) => {
+                (name.as_str(), name_in_template.and_then(Value::as_str) == Some(name.as_str()))
             }
         };
-        let name = name.as_str()?;
+        if !is_reused {
+            return None;
+        }
 
         let is_identified_by_name = schema.primary_identifier == [PropertyPath::new([property.as_str()])];
         let ref_returns_name = schema::reference(&self.type_name, name, &self.desired) == name;
@@ -382,13 +385,15 @@ mod tests {
             ("AWS::SQS::Queue", json!({}), None),
             ("AWS::SNS::Topic", json!({}), None),
         ];
+        let generated =
+            |type_name: &str| FormerName::Generated { type_name: type_name.into(), name: "former".into() };
         for (type_name, desired, expected) in table {
             let creation = Creation { type_name: type_name.into(), desired, likelihood: None };
-            assert_eq!(creation.former_reference(&json!({ type_name: "former" })), expected, "{type_name}");
-            assert_eq!(creation.former_reference(&json!({ "AWS::Other::Type": "former" })), None);
+            assert_eq!(creation.former_reference(&generated(type_name)), expected, "{type_name}");
+            assert_eq!(creation.former_reference(&generated("AWS::Other::Type")), None);
         }
 
-        let noted = json!({ GIVEN_NAME: "given" });
+        let noted = FormerName::Given("given".into());
         for (name, expected) in [(json!("given"), Some(Node::text("given"))), (json!("other"), None)] {
             let creation = Creation {
                 type_name: function.into(),

@@ -19,8 +19,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-use serde_json::{Map, Value};
-
 use super::recorded::{attribute, can_read_missing_attribute, reference, unknown_until_deployed};
 use crate::address::ResourceAddress;
 use crate::error::Result;
@@ -29,7 +27,7 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::stack_plan::changes::attributes::{AttributePrediction, Creation, Update};
 use crate::stack_plan::{Operation, Plan, Step};
-use crate::state::{Record, ResourceState};
+use crate::state::{Deploy, Record, ResourceState};
 use crate::template::cloudformation_only::APPLICATION;
 use crate::template::{ChangeLikelihood, Imports, OutputRead, Resources};
 use crate::value::{Node, Piece, Reason, Text};
@@ -49,8 +47,7 @@ pub(crate) enum PlannedChange {
 /// The resources as they will be after a run, as far as that is known.
 pub(crate) struct PlannedResources<'a> {
     record: &'a Record,
-    /// The generated names of resources that were deleted by hand, by logical id and type.
-    former_names: Map<String, Value>,
+    deploy: Deploy,
     /// The effect of each step that `add_step` has added. The planner adds steps between evaluations, which only have a
     /// shared reference. So this field and the next ones are cells.
     planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
@@ -70,7 +67,7 @@ impl<'a> PlannedResources<'a> {
     pub(crate) fn without_steps(record: &'a Record) -> Self {
         Self {
             record,
-            former_names: record.deploy().map(|deploy| deploy.former_names).unwrap_or_default(),
+            deploy: record.deploy().unwrap_or_default(),
             planned_changes: RefCell::default(),
             updates: RefCell::default(),
             creations: RefCell::default(),
@@ -149,8 +146,8 @@ impl<'a> PlannedResources<'a> {
     /// For example, a function has the name of a deleted table in a variable. The table gets that name again, so the
     /// function looks unchanged. The name still counts as a value that may change, so the function gets a `Check` step.
     fn former_reference(&self, address: &ResourceAddress) -> Option<Node> {
-        let former_names = self.former_names.get(address.as_str())?;
-        let name = self.creations.borrow().get(address)?.former_reference(former_names)?;
+        let former_name = self.deploy.former_name(address)?;
+        let name = self.creations.borrow().get(address)?.former_reference(&former_name)?;
         let is_unknown = self.track_use_and_check_unknown(Some(ChangeLikelihood::Unexpected));
         if is_unknown { None } else { Some(name) }
     }
