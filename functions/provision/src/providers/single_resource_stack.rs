@@ -9,19 +9,13 @@
 //!
 //! The engine calls `send`, and then `follow` until the operation ends. An `Intent` describes the create, update or
 //! delete, and a *model* is a resource's properties as AWS returns them.
-//!
-//! `state.stack()` says in which CloudFormation stack a resource lives. An update uses that value as its identifier,
-//! instead of the physical id. For an unadopted resource, the value is an `unadopted::Address`: the original stack and
-//! the logical id there.
-//!
-//! So the methods tell the two kinds of resources apart by parsing. `unadopted::Address::parse` returns `Some` only for
-//! the identifier of an unadopted resource, and `Call::parse` only for the request token of a call for one.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cdkd_aws::providers::single_resource_stacks::StackCall;
 use cdkd_aws::providers::unadopted_resources::{Call, UnadoptedResource};
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
@@ -46,6 +40,42 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::context::{Context, READ_LIMITER, limiter_for_changes};
+
+/// Where a resource is in CloudFormation. `state.stack()` has this as a text, which calls use instead of the physical id.
+enum StackIdentifier<'a> {
+    SingleResourceStack(&'a str),
+    Unadopted(unadopted::Address<'a>),
+}
+
+impl<'a> StackIdentifier<'a> {
+    fn parse(text: &'a str) -> Self {
+        match unadopted::Address::parse(text) {
+            Some(address) => Self::Unadopted(address),
+            None => Self::SingleResourceStack(text),
+        }
+    }
+}
+
+enum RequestToken<'a> {
+    SingleResourceStack(StackCall<'a>),
+    Unadopted(Call<'a>),
+}
+
+impl<'a> RequestToken<'a> {
+    fn parse(text: &'a str) -> Self {
+        match Call::parse(text) {
+            Some(call) => Self::Unadopted(call),
+            None => Self::SingleResourceStack(StackCall::parse(text)),
+        }
+    }
+
+    fn type_name(&self) -> ResourceType {
+        match self {
+            Self::SingleResourceStack(call) => call.type_name.into(),
+            Self::Unadopted(call) => call.type_name.into(),
+        }
+    }
+}
 
 pub(crate) struct StackProvider<'s> {
     context: &'s Context<'s>,
@@ -91,12 +121,12 @@ impl Provider for StackProvider<'_> {
 
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(async move {
-            let response = match unadopted::Address::parse(address.identifier) {
-                Some(unadopted_address) => {
+            let response = match StackIdentifier::parse(address.identifier) {
+                StackIdentifier::Unadopted(unadopted_address) => {
                     self.unadopted_resource(unadopted_address).read(address.type_name).await
                 }
-                None => {
-                    self.context.single_resource_stacks().read(address.type_name, address.identifier).await
+                StackIdentifier::SingleResourceStack(stack) => {
+                    self.context.single_resource_stacks().read(address.type_name, stack).await
                 }
             };
             self.context.secrets.mask_response(response, |model| model)
@@ -113,7 +143,8 @@ impl Provider for StackProvider<'_> {
             // The delete of an unadopted resource can safely be sent again, so there is no need to find it. But an
             // earlier delete may have removed the last resource of the original stack. The engine sends no delete for
             // a resource that is already gone, so the empty stack has to be deleted here.
-            if let Some(unadopted_address) = unadopted::Address::parse(address.identifier) {
+            if let StackIdentifier::Unadopted(unadopted_address) = StackIdentifier::parse(address.identifier)
+            {
                 secrets.mask_response(
                     self.unadopted_resource(unadopted_address).lock_and_delete_if_empty().await,
                     |()| (),
@@ -188,8 +219,8 @@ impl<'s> StackProvider<'s> {
         call: Option<Sent<'_>>,
         request_token: &str,
     ) -> Result<ProviderResult<Progress>> {
-        let response = match Call::parse(request_token) {
-            Some(unadopted_call) => {
+        let response = match RequestToken::parse(request_token) {
+            RequestToken::Unadopted(unadopted_call) => {
                 let mut response =
                     self.unadopted_resource(unadopted_call.address).follow(unadopted_call).await;
                 if let Ok(Progress { model: Some(Value::Object(attributes)), .. }) = &mut response
@@ -199,7 +230,9 @@ impl<'s> StackProvider<'s> {
                 }
                 response
             }
-            None => self.context.single_resource_stacks().follow(request_token).await,
+            RequestToken::SingleResourceStack(stack_call) => {
+                self.context.single_resource_stacks().follow(stack_call).await
+            }
         };
 
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
@@ -265,8 +298,8 @@ impl<'s> StackProvider<'s> {
         }
 
         // An unadopted resource is updated or deleted in its original stack.
-        let address = intent.identifier.as_deref().and_then(unadopted::Address::parse);
-        if let Some(address) = address
+        let identifier = intent.identifier.as_deref().map(StackIdentifier::parse);
+        if let Some(StackIdentifier::Unadopted(address)) = identifier
             && intent.operation != Operation::Create
         {
             let handler_properties = self.custom_resource_properties(&intent, address);
@@ -423,9 +456,13 @@ impl<'s> StackProvider<'s> {
             return true;
         }
         loop {
-            let response = match unadopted::Address::parse(stack) {
-                Some(address) => self.unadopted_resource(address).remove_and_retain().await.map(|()| true),
-                None => self.context.single_resource_stacks().delete_stack_retaining_resource(stack).await,
+            let response = match StackIdentifier::parse(stack) {
+                StackIdentifier::Unadopted(address) => {
+                    self.unadopted_resource(address).remove_and_retain().await.map(|()| true)
+                }
+                StackIdentifier::SingleResourceStack(name) => {
+                    self.context.single_resource_stacks().delete_stack_retaining_resource(name).await
+                }
             };
 
             match response {
@@ -474,8 +511,7 @@ impl<'s> StackProvider<'s> {
         if progress.status != Status::Success {
             return Ok(progress);
         }
-        // The request token is `stack|{operation}|{type}|{ARN or name of the stack}`.
-        let type_name = &ResourceType::from(progress.request_token.split('|').nth(2).unwrap_or_default());
+        let type_name = &RequestToken::parse(&progress.request_token).type_name();
         let Some(schema) = self.schema(type_name).await? else { return Ok(progress) };
         if !schema.provisionable() {
             return Ok(progress);

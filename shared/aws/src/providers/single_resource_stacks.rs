@@ -8,6 +8,7 @@
 //! `import` if the resource has no stack yet, and then `check_update`. `delete_stack_retaining_resource` deletes the stack of a resource
 //! that is retained.
 
+use std::fmt;
 use std::time::Duration;
 
 use ::cdkd_http as http;
@@ -45,11 +46,33 @@ use crate::{Invocation, settings, system};
 /// How long to wait before the next poll of a stack. CloudFormation allows an account only a few requests per second.
 pub(super) const NEXT_POLL: Duration = Duration::from_secs(1);
 
-/// The prefix of the request tokens of this provider: `stack|{operation}|{type}|{ARN or name of the stack}`.
-const REQUEST_TOKEN_PREFIX: &str = "stack|";
-
 /// The name of the change set that imports a resource into its stack.
 const IMPORT_CHANGE_SET: &str = "import";
+
+/// An operation on a single-resource stack that has begun. It is printed as its request token.
+#[derive(Clone, Copy)]
+pub struct StackCall<'a> {
+    operation: Operation,
+    pub type_name: &'a str,
+    /// The ARN or the name of the stack.
+    stack: &'a str,
+}
+
+impl<'a> StackCall<'a> {
+    pub fn parse(request_token: &'a str) -> Self {
+        let mut parts = request_token.splitn(4, '|').skip(1);
+        let operation = parts.next().and_then(Operation::parse).unwrap_or(Operation::Create);
+        let type_name = parts.next().unwrap_or_default();
+        let stack = parts.next().unwrap_or_default();
+        Self { operation, type_name, stack }
+    }
+}
+
+impl fmt::Display for StackCall<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "stack|{}|{}|{}", self.operation.name(), self.type_name, self.stack)
+    }
+}
 
 /// The single-resource stacks for the resources of one cdkd stack.
 pub struct SingleResourceStacks<'a> {
@@ -87,10 +110,10 @@ impl SingleResourceStacks<'_> {
         }
 
         let response = self.request_operation(intent, operation, name, template).await?;
-        let request_token_for = |stack: &str| format_request_token(operation, type_name, stack);
+        let call = StackCall { operation, type_name, stack: name };
         match response {
             Ok(stack) => Ok(Progress {
-                request_token: request_token_for(&stack),
+                request_token: StackCall { stack: &stack, ..call }.to_string(),
                 status: Status::InProgress,
                 identifier: None,
                 model: None,
@@ -98,12 +121,10 @@ impl SingleResourceStacks<'_> {
             }),
             // Only cdkd changes these stacks. So if one is busy, an earlier try of this call has begun the same
             // operation.
-            Err(failure) if failure.stack_message() == StackMessage::Busy => {
-                self.follow(&request_token_for(name)).await
-            }
+            Err(failure) if failure.stack_message() == StackMessage::Busy => self.follow(call).await,
             Err(mut failure) if failure.code == "AlreadyExistsException" => {
                 if self.was_created_by(name, client_token).await? {
-                    return self.follow(&request_token_for(name)).await;
+                    return self.follow(call).await;
                 }
 
                 // The stack is older than this call, and has a resource that was retained. The caller knows the error
@@ -113,7 +134,7 @@ impl SingleResourceStacks<'_> {
             }
             // "No updates are to be performed" means that the resource has the desired properties already.
             Err(failure) if failure.stack_message() == StackMessage::NoUpdates => Ok(Progress {
-                request_token: request_token_for(name),
+                request_token: call.to_string(),
                 status: Status::Success,
                 identifier: Some(name.into()),
                 model: self.read(type_name, name).await?,
@@ -191,14 +212,8 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Polls the status of an operation.
-    pub async fn follow(&self, request_token: &str) -> ProviderResult<Progress> {
-        // The first part is `REQUEST_TOKEN_PREFIX`, whose comment shows the format.
-        let mut parts = request_token.splitn(4, '|').skip(1);
-        let mut next_part = || parts.next().unwrap_or_default();
-        let operation = Operation::parse(next_part()).unwrap_or(Operation::Create);
-        let type_name = next_part();
-        let stack = next_part();
-
+    pub async fn follow(&self, call: StackCall<'_>) -> ProviderResult<Progress> {
+        let StackCall { operation, type_name, stack } = call;
         let description = self.describe(stack).await?;
         let stack_id = description["StackId"].as_str().unwrap_or(stack);
         // A stack that does not exist has no status, and counts as deleted.
@@ -220,7 +235,7 @@ impl SingleResourceStacks<'_> {
         // The id is `arn:…:stack/{name}/{uuid}`. The stack's name serves as the identifier of the resource.
         let name = stack_id.split('/').nth(1).unwrap_or(stack_id).to_owned();
         Ok(Progress {
-            request_token: format_request_token(operation, type_name, stack_id),
+            request_token: StackCall { stack: stack_id, ..call }.to_string(),
             identifier: (has_ended && has_resource).then_some(name.into()),
             model: Some(self.attributes(&type_name.into(), &description).await?),
             retry_after: Some(settings::now() + NEXT_POLL),
@@ -536,7 +551,7 @@ impl SingleResourceStacks<'_> {
         type_name: &ResourceType,
         stack: &str,
     ) -> ProviderResult<Option<Progress>> {
-        let progress = self.follow(&format_request_token(Operation::Delete, type_name, stack)).await?;
+        let progress = self.follow(StackCall { operation: Operation::Delete, type_name, stack }).await?;
         let description = self.describe(stack).await?;
         Ok((description["StackStatus"] == "DELETE_IN_PROGRESS").then_some(progress))
     }
@@ -622,10 +637,6 @@ impl CloudFormation {
             Err(failure) => Err(refused(&failure, &doing)),
         }
     }
-}
-
-fn format_request_token(operation: Operation, type_name: &str, stack: &str) -> String {
-    format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack}", operation.name())
 }
 
 /// Returns the words that complete the message "could not …" of a failed import.

@@ -8,6 +8,7 @@
 //! `send` begins an update or a delete, and returns a request token. `follow` polls with that token until the stack is
 //! idle. An update has then succeeded if its mark is in the template, and a delete if the resource is gone.
 
+use std::fmt;
 use std::time::Duration;
 
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
@@ -31,8 +32,7 @@ use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
 use crate::{settings, system};
 
-/// The prefix of the request tokens of this provider: `remains|{operation}|{type}|{address}|{mark of the call}`.
-/// `remains` stands for a resource that remains in CloudFormation.
+/// The prefix of the request tokens of this provider. `remains` stands for a resource that remains in CloudFormation.
 const REQUEST_TOKEN_PREFIX: &str = "remains|";
 
 /// One unadopted resource.
@@ -82,11 +82,11 @@ impl CurrentStack {
     }
 }
 
-/// An update or a delete that has begun, as its request token describes it.
+/// An update or a delete that has begun. It is printed as its request token.
 #[derive(Clone, Copy)]
 pub struct Call<'a> {
     operation: Operation,
-    type_name: &'a str,
+    pub type_name: &'a str,
     pub address: Address<'a>,
     mark: &'a str,
 }
@@ -105,14 +105,20 @@ impl<'a> Call<'a> {
     }
 
     fn progress(self, status: Status, model: Option<Value>) -> Progress {
-        let Self { operation, type_name, address, mark } = self;
         Progress {
-            request_token: format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{address}|{mark}", operation.name()),
-            identifier: (status == Status::Success).then(|| address.to_string().into()),
+            request_token: self.to_string(),
+            identifier: (status == Status::Success).then(|| self.address.to_string().into()),
             retry_after: Some(settings::now() + NEXT_POLL),
             status,
             model,
         }
+    }
+}
+
+impl fmt::Display for Call<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { operation, type_name, address, mark } = self;
+        write!(f, "{REQUEST_TOKEN_PREFIX}{}|{type_name}|{address}|{mark}", operation.name())
     }
 }
 
