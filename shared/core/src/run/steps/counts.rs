@@ -71,12 +71,20 @@ fn actual_apply(step: &Step, record: &Record) -> Option<Operation> {
 /// Returns what a planned delete has really done. It leaves the physical resource alone if another entry of the record
 /// refers to that resource, or if the resource has another owner.
 fn actual_delete(step: &Step, done_steps: &[DoneStep]) -> Operation {
-    let last_report = done_steps.iter().rfind(|done| done.logical_id == step.id);
-    match last_report.map(|done| done.operation) {
-        Some(Work::Retain) => Operation::Retain,
-        Some(Work::Note) => Operation::Note,
-        _ => step.operation,
+    // A report lacks the number of a pending delete, so these are the reports of all steps at the address.
+    let reports: Vec<&DoneStep> = done_steps.iter().filter(|done| done.logical_id == step.address).collect();
+
+    let is_retained = reports.iter().any(|done| {
+        done.operation == Work::Retain && done.physical_id.as_deref() == step.identifier.as_deref()
+    });
+    if is_retained {
+        return Operation::Retain;
     }
+
+    // Other reports do not name the resource that has left, so a `Note` counts only if nothing was deleted here.
+    let is_any_deleted = reports.iter().any(|done| done.operation == Work::Delete);
+    let ends_with_note = reports.last().is_some_and(|done| done.operation == Work::Note);
+    if ends_with_note && !is_any_deleted { Operation::Note } else { step.operation }
 }
 
 /// Whether a finished step reports that it has retained the resource, or has changed only the record (`Note`).
@@ -85,4 +93,46 @@ fn is_retain_reported(step: &Step, done_steps: &[DoneStep]) -> bool {
     done_steps
         .iter()
         .any(|done| done.logical_id == step.address && matches!(done.operation, Work::Retain | Work::Note))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::provider::ProviderKind;
+
+    fn delete(id: &str, physical_id: &str) -> Step {
+        let type_name = "AWS::SQS::Queue".into();
+        let step =
+            Step::new("P".into(), "Queue".into(), type_name, Operation::Delete, ProviderKind::CloudControl);
+        Step { id: id.into(), identifier: Some(physical_id.into()), ..step }
+    }
+
+    fn report(operation: Work, physical_id: Option<&str>) -> DoneStep {
+        DoneStep {
+            logical_id: "Queue".into(),
+            operation,
+            type_name: None,
+            physical_id: physical_id.map(str::to_owned),
+            started: 1,
+            milliseconds: 1,
+            waited_for: None,
+            warning: None,
+        }
+    }
+
+    #[test]
+    fn a_pending_delete_counts_as_what_its_report_says() {
+        let current = delete("Queue", "new");
+        let pending = delete("Queue#1", "old");
+
+        let reports = [report(Work::Delete, None), report(Work::Retain, Some("old"))];
+        assert_eq!(actual_delete(&pending, &reports), Operation::Retain);
+        assert_eq!(actual_delete(&current, &reports), Operation::Delete);
+
+        let reports = [report(Work::Note, Some("new"))];
+        assert_eq!(actual_delete(&pending, &reports), Operation::Note);
+
+        let reports = [report(Work::Delete, None), report(Work::Note, Some("new"))];
+        assert_eq!(actual_delete(&pending, &reports), Operation::Delete);
+    }
 }
