@@ -56,15 +56,15 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     let ssm_names = bound.fetched.values().filter_map(|name| name.split(':').next());
     links.read_parameters.extend(ssm_names.map(str::to_owned));
 
-    // Dynamic references are searched in the properties as they are written. So they count whatever the conditions
-    // are, but the resources that loops produce are not searched.
+    // `expand` unrolls the loops of `Fn::ForEach`. It fails if a loop depends on a parameter that only the record has.
+    // Then only the links outside of loops are returned.
+    let template = &*template.expand(&bound, pseudo).unwrap_or(Cow::Borrowed(template));
+
+    // Dynamic references are searched without evaluating the properties, so they count whatever the conditions are.
     for resource in template.resources.values() {
         links.add_ssm_references(&resource.properties);
     }
 
-    // `expand` unrolls the loops of `Fn::ForEach`. It fails if a loop depends on a parameter that only the record has.
-    // Then only the links outside of loops are returned.
-    let template = &*template.expand(&bound, pseudo).unwrap_or(Cow::Borrowed(template));
     if let Ok(decided_conditions) = conditions(template, &bound, pseudo) {
         links.add_under_conditions(template, &bound, &decided_conditions, pseudo);
     } else {
@@ -250,6 +250,19 @@ mod tests {
         let found = links(&template, &ParameterSources::default(), &pseudo());
         assert_eq!(found.created_parameters, ["/eu-west-1/p".to_owned()].into());
         assert_eq!(found.read_parameters, ["/net/vpc".to_owned(), "/net/zone".to_owned()].into());
+    }
+
+    #[test]
+    fn ssm_references_in_loops_are_links() {
+        let queue = json!({"Type": "AWS::SQS::Queue", "Properties": {
+            "QueueName": {"Fn::Sub": "{{resolve:ssm:/names/${Name}:1}}"},
+        }});
+        let template = template(json!({
+            "Transform": ["AWS::LanguageExtensions"],
+            "Resources": {"Fn::ForEach::Queues": ["Name", ["a", "b"], {"Queue${Name}": queue}]},
+        }));
+        let found = links(&template, &ParameterSources::default(), &pseudo());
+        assert_eq!(found.read_parameters, ["/names/a".to_owned(), "/names/b".to_owned()].into());
     }
 
     #[test]
