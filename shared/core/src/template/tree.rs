@@ -642,6 +642,7 @@ mod tests {
     use super::super::testing::{Published, Recorded, pseudo, template};
     use super::*;
     use crate::assets::table::AssetRedirections;
+    use crate::template::analysis::attribute_uses::AttributeUses;
     use serde_json::json;
 
     /// Owns everything that a tree borrows.
@@ -798,6 +799,46 @@ mod tests {
         assert_eq!(needs["Child"], ["Topic"]);
         assert_eq!(needs["After"], ["Child"]);
         assert!(needs["Child~Grand~Queue"].is_empty());
+    }
+
+    #[test]
+    fn an_attribute_is_followed_into_the_dynamic_references_of_other_stacks() {
+        let joined = |name: Value| json!({"Fn::Join": ["", ["{{resolve:secretsmanager:", name, "}}"]]});
+        let fixture = Fixture::new(
+            json!({"Resources": {
+                "Db": {},
+                "Child": child(&json!({
+                    "Name": {"Fn::Sub": "${Db.SecretName}"},
+                    "Path": {"Fn::GetAtt": ["Db", "Path"]},
+                    "Value": {"Fn::GetAtt": ["Db", "Secret"]},
+                })),
+                "User": {"Properties": {"P": joined(json!({"Fn::GetAtt": ["Child", "Outputs.Out"]}))}},
+            }}),
+            &json!({"Child": {"template": {
+                "Parameters": {"Name": {"Type": "String"}, "Path": {"Type": "String"}, "Value": {"Type": "String"}},
+                "Resources": {
+                    "Inner": {},
+                    "User": {"Properties": {
+                        "A": joined(json!({"Ref": "Name"})),
+                        "B": {"Fn::Sub": "{{resolve:ssm:${Path}}}"},
+                        "C": {"Ref": "Value"},
+                    }},
+                },
+                "Outputs": {"Out": {"Value": {"Fn::GetAtt": "Inner.Arn"}}},
+            }}}),
+        );
+        let tree = fixture.tree().unwrap();
+        let table = [
+            ("Db", "SecretName", true),
+            ("Db", "Path", true),
+            ("Db", "Secret", false),
+            ("Child~Inner", "Arn", true),
+            ("Child~Inner", "Token", false),
+        ];
+        for (address, attribute, expected) in table {
+            let uses = AttributeUses::find(&tree, &address.into(), attribute);
+            assert_eq!(uses.is_in_dynamic_reference, expected, "{address}.{attribute}");
+        }
     }
 
     #[test]

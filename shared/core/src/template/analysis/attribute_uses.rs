@@ -8,15 +8,17 @@
 //! - The attribute may be the name in another dynamic reference, as in `{{resolve:secretsmanager:${Db.SecretName}}}`.
 //!   One reference cannot contain another, so such an attribute has to remain plain text.
 //!
-//! The search looks for the name of the attribute in the JSON text of expressions. So it may report too much: the
-//! search for `Db.Name` also finds `Db.NameSuffix`.
+//! Both searches look for the name of the attribute in the JSON text of expressions. That for delimiters may report too
+//! much: it takes `Db.NameSuffix` for `Db.Name`. That for dynamic references matches whole names, because an attribute
+//! that it finds is recorded as plain text.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::address::ResourceAddress;
+use crate::address::{ResourceAddress, StackPath};
 use crate::secrets::dynamic_reference::{HEAD, TAIL};
+use crate::state::tree::NESTED;
 use crate::template::{StackTree, Template};
 
 /// How templates use one attribute of one resource.
@@ -41,7 +43,11 @@ impl AttributeUses {
         let mut uses = Self::default();
         let Ok(owning_stack) = tree.stack(&owning_path) else { return uses };
         let names_attribute = |split_input: &str| spellings.occur_in(split_input);
-        uses.search(&owning_stack.template, &spellings, &names_attribute);
+        uses.search_splits(&owning_stack.template, &names_attribute);
+        uses.is_in_dynamic_reference = reaches_dynamic_reference(
+            tree,
+            StackValue::attribute(owning_path.clone(), &logical_id, attribute),
+        );
 
         let is_passed_on = owning_stack
             .nested_resources()
@@ -57,26 +63,17 @@ impl AttributeUses {
             if *path != owning_path {
                 // The search does not track which parameter receives the attribute. So in another stack, every
                 // `Fn::Split` of a parameter counts.
-                uses.search(&stack.template, &spellings, &|text| {
-                    mentions_any_parameter(text, &stack.template)
-                });
+                uses.search_splits(&stack.template, &|text| mentions_any_parameter(text, &stack.template));
             }
         }
         uses
     }
 
-    /// Adds the uses in one template. `may_contain_attribute` gets the JSON text of the value that an `Fn::Split`
+    /// Adds the delimiters in one template. `may_contain_attribute` gets the JSON text of the value that an `Fn::Split`
     /// splits, and says whether that value may contain the attribute.
-    fn search(
-        &mut self,
-        template: &Template,
-        spellings: &Spellings,
-        may_contain_attribute: &dyn Fn(&str) -> bool,
-    ) {
+    fn search_splits(&mut self, template: &Template, may_contain_attribute: &dyn Fn(&str) -> bool) {
         for expression in expressions(template) {
             self.add_delimiters(expression, may_contain_attribute);
-            self.is_in_dynamic_reference |=
-                dynamic_references(&expression.to_string()).any(|content| spellings.occur_in(content));
         }
     }
 
@@ -118,6 +115,82 @@ impl Spellings {
     }
 }
 
+/// An attribute or a parameter, as the template of one stack refers to it.
+#[derive(Clone, PartialEq)]
+struct StackValue {
+    stack: StackPath,
+    /// The texts that stand for the value in the JSON of an expression.
+    spellings: Vec<String>,
+}
+
+impl StackValue {
+    fn attribute(stack: StackPath, logical_id: &str, attribute: &str) -> Self {
+        let spellings = vec![
+            json!([logical_id, attribute]).to_string(),
+            format!(r#""{logical_id}.{attribute}""#),
+            format!("${{{logical_id}.{attribute}}}"),
+        ];
+        Self { stack, spellings }
+    }
+
+    fn parameter(stack: StackPath, name: &str) -> Self {
+        Self { stack, spellings: vec![format!(r#""Ref":"{name}""#), format!("${{{name}}}")] }
+    }
+
+    fn occurs_in(&self, text: &str) -> bool {
+        self.spellings.iter().any(|spelling| text.contains(spelling.as_str()))
+    }
+
+    /// Returns what receives this value in other stacks: parameters of nested stacks, and outputs that the parent reads.
+    fn receivers(&self, template: &Template) -> Vec<Self> {
+        let mut receivers = Vec::new();
+        for (logical_id, resource) in &template.resources {
+            if resource.type_name == NESTED
+                && let Some(parameters) = resource.properties["Parameters"].as_object()
+            {
+                for (name, expression) in parameters {
+                    if self.occurs_in(&expression.to_string()) {
+                        receivers.push(Self::parameter(self.stack.child(logical_id), name));
+                    }
+                }
+            }
+        }
+
+        if !self.stack.is_root() {
+            let (parent, logical_id) = self.stack.address().parts();
+            for (name, output) in &template.outputs {
+                if self.occurs_in(&output.value.to_string()) {
+                    receivers.push(Self::attribute(parent.clone(), &logical_id, &format!("Outputs.{name}")));
+                }
+            }
+        }
+        receivers
+    }
+}
+
+/// Whether a value is part of a dynamic reference, in its own stack or in one to which it is passed.
+fn reaches_dynamic_reference(tree: &StackTree<'_>, start: StackValue) -> bool {
+    let mut seen = vec![start.clone()];
+    let mut waiting = vec![start];
+    while let Some(value) = waiting.pop() {
+        // A nested stack whose condition is false is not in the tree.
+        let Ok(stack) = tree.stack(&value.stack) else { continue };
+        for expression in expressions(&stack.template) {
+            if dynamic_references(&expression.to_string()).any(|content| value.occurs_in(content)) {
+                return true;
+            }
+        }
+
+        for receiver in value.receivers(&stack.template) {
+            if !seen.contains(&receiver) {
+                seen.push(receiver.clone());
+                waiting.push(receiver);
+            }
+        }
+    }
+    false
+}
+
 fn mentions_any_parameter(text: &str, template: &Template) -> bool {
     template.parameters.keys().any(|name| text.contains(name.as_str()))
 }
@@ -129,6 +202,7 @@ fn expressions(template: &Template) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns the content of each dynamic reference in the JSON of an expression, also if `Fn::Join` puts the reference together.
+/// It includes the closing braces, because the first of them may end a variable of `Fn::Sub`, as in `${Name}}}`.
 fn dynamic_references(expression: &str) -> impl Iterator<Item = &str> {
-    expression.split(HEAD).skip(1).filter_map(|rest| rest.split(TAIL).next())
+    expression.split(HEAD).skip(1).filter_map(|rest| rest.split_inclusive(TAIL).next())
 }
