@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::assets::registry::Repository;
+use cdkd_aws::store::Object;
 use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::assets::marker::{self, Marker};
@@ -67,11 +68,7 @@ struct RecordVersions {
 
 /// Reads the records, and counts them by the version of their format.
 async fn count_record_versions(invocation: &Invocation, keys: Vec<&RecordKey>) -> Result<RecordVersions> {
-    let settings = &invocation.settings;
-    let reads = keys.into_iter().map(|key| async move {
-        let object = invocation.aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await;
-        (key, object)
-    });
+    let reads = keys.into_iter().map(|key| async move { (key, read_record_object(invocation, key).await) });
     let mut reads = stream::iter(reads).buffer_unordered(MAX_CONCURRENT_READS);
 
     let mut count_by_version: BTreeMap<String, u64> = BTreeMap::new();
@@ -91,6 +88,18 @@ async fn count_record_versions(invocation: &Invocation, keys: Vec<&RecordKey>) -
     unreadable.sort();
     unreadable.truncate(MAX_UNREADABLE_LISTED);
     Ok(RecordVersions { count_by_version, unreadable })
+}
+
+/// Reads the object of a record. If there is none, looks where version 1 stored it.
+async fn read_record_object(invocation: &Invocation, key: &RecordKey) -> Result<Option<Object>> {
+    let settings = &invocation.settings;
+    let store = &invocation.aws.store;
+    let object = store.get(&settings.state_bucket, &key.state(&settings.prefix)).await?;
+    if object.is_some() {
+        return Ok(object);
+    }
+    let legacy_key = key.legacy_state(&settings.prefix);
+    store.get(&settings.state_bucket, &legacy_key).await
 }
 
 fn asset_storage_summary(regions: &[RegionInfo]) -> String {

@@ -352,6 +352,8 @@ fn e41_a_record_of_version_one_serves_imports_of_its_region() {
     plant(&world, "cdkd/Eldest/state.json", old.to_string().as_bytes());
     world.deploy(consumer("EldestUser", &["eldest"]));
     assert_eq!(world.held("EldestUser"), "value");
+    let info = world.aws.api().invoke("cdkd-bootstrap", &json!({ "action": "info" })).unwrap();
+    assert!(info["versions"]["1"].as_u64().is_some_and(|count| count >= 1), "{info}");
     let scan = |stack: &str| {
         let payload = json!({ "stack": stack, "region": "us-east-1" });
         world.aws.api().invoke("cdkd-strong-ref-scan", &payload)
