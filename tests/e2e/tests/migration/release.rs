@@ -7,7 +7,7 @@ use cdkd_fault_proxy::{FaultRule, RuleBuilder};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
-use crate::command_line::command::{hint_of, run_hinted};
+use crate::command_line::command::{self, hint_of, run_hinted};
 use crate::deploys::nested::{family, nested};
 use crate::migration::adopt::{adopt, deploy_with_cloudformation, status};
 use crate::resources::lifecycle::resources::table;
@@ -42,6 +42,22 @@ fn a_forgotten_stack_stays_in_aws_and_nobody_may_import_from_it() {
     assert_eq!(run.word(), "destroyed", "{}", run.outcome);
     world.check_not_on_record("ForgetP");
     assert_eq!(world.queues("ForgetP"), queues, "the resources stay");
+}
+
+#[test]
+fn with_json_a_release_prints_no_text_to_the_standard_output() {
+    let world = world();
+    let name = "ReleaseJson";
+    let queue = json!({ "Type": "AWS::SQS::Queue", "Properties": { "QueueName": "release-json-jobs" } });
+    world.deploy(Stack::with(name, &json!({ "Jobs": queue })));
+
+    let whole = command::run(world.aws.api(), &["release", name, "--dry-run", "--json"]);
+    assert!(whole.result.is_empty() && whole.progress.contains(name), "{}\n{}", whole.result, whole.progress);
+
+    let single =
+        command::run(world.aws.api(), &["release", name, "--resource", "Jobs", "--dry-run", "--json"]);
+    let plan: Value = single.shows(name).parse().unwrap();
+    assert_eq!(plan["stacks"][0]["stack"], name, "{plan}");
 }
 
 #[test]

@@ -245,8 +245,7 @@ async fn show_plan_then_deploy(
     let mut planned = make_plan(client, input, planning_terminal).await?;
     // Each round shows a plan and asks. There is another round only if the plan has changed while the question was open.
     loop {
-        let text = if is_dry_run { planned.plan_text(terminal) } else { planned.plan_to_approve(terminal) };
-        terminal.print(&show::colored_plan(&text, terminal));
+        print_plan(&planned, is_dry_run, config, terminal);
         let refusal = planned.refusals().into_iter().next();
         if is_dry_run {
             return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
@@ -291,6 +290,17 @@ async fn show_plan_then_deploy(
         }
         terminal.note("something changed since the plan was made, so here is the new plan");
         planned = latest_plan;
+    }
+}
+
+/// Prints a plan. With `--json`, it is the result of a dry run, and otherwise goes to the standard error as text.
+fn print_plan(planned: &Ended, is_dry_run: bool, config: &Config, terminal: &Terminal) {
+    if is_dry_run && config.json {
+        terminal.print(&format!("{:#}", planned.result));
+    } else {
+        let terminal = &terminal.for_text_results(config);
+        let text = if is_dry_run { planned.plan_text(terminal) } else { planned.plan_to_approve(terminal) };
+        terminal.print(&show::colored_plan(&text, terminal));
     }
 }
 

@@ -103,6 +103,7 @@ impl Release {
 
         let stacks = Box::pin(stack_finder.to_release()).await?;
         NamedStacks { stacks: self.stacks, region: self.region } = NamedStacks::from_keys(stacks.keys());
+        let terminal = &terminal.for_text_results(config);
         Box::pin(self.release_stacks(&client, stacks, terminal)).await
     }
 

@@ -57,6 +57,8 @@ pub struct Terminal {
     can_ask: bool,
     /// Whether the progress goes to the standard output.
     sends_progress_to_stdout: bool,
+    /// Whether the `print` methods write to the standard error. See `for_text_results`.
+    sends_results_to_stderr: bool,
     /// The live display: the lines at the bottom that are redrawn. There is none without a terminal that can move its
     /// cursor, with `--ci`, or if only results are printed.
     live_display: Option<ProgressBar>,
@@ -210,6 +212,7 @@ impl Terminal {
                 && io::stderr().is_terminal()
                 && (!config.ci || io::stdout().is_terminal()),
             sends_progress_to_stdout: config.ci && !quiet,
+            sends_results_to_stderr: false,
             progress_style: OutputStyle::detect(&Term::stderr(), config.no_color),
             result_style: OutputStyle::detect(&Term::stdout(), config.no_color),
             run_is_tentative: false,
@@ -243,6 +246,16 @@ impl Terminal {
     /// has only results.
     pub fn with_progress_on_stderr(&self) -> Self {
         Self { sends_progress_to_stdout: false, ..self.clone() }
+    }
+
+    /// Returns a terminal for results that exist only as text. With `--json`, it prints them to the standard error, so
+    /// that the standard output has nothing but JSON.
+    pub fn for_text_results(&self, config: &Config) -> Self {
+        if config.json {
+            Self { sends_results_to_stderr: true, result_style: self.progress_style, ..self.clone() }
+        } else {
+            self.clone()
+        }
     }
 
     /// Returns a terminal that formats the progress with the colors and the width of results. The standard output and
@@ -407,8 +420,12 @@ impl Terminal {
     /// Prints a result.
     pub fn print(&self, text: &str) {
         let text = self.result_style.render(text.trim_end_matches('\n'));
-        // The error is ignored, because a reader such as `head` may have closed the pipe.
-        self.above_live_display(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
+        if self.sends_results_to_stderr {
+            self.above_live_display(|| print_to_standard_error(&text));
+        } else {
+            // The error is ignored, because a reader such as `head` may have closed the pipe.
+            self.above_live_display(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
+        }
     }
 
     /// Prints a result that is made of sentences.
