@@ -13,7 +13,7 @@ use cdkd_core::references::deleted::DeletedResources;
 use cdkd_core::references::export_state::{DroppedExports, claim, publish, withdraw, withdraw_all};
 use cdkd_core::references::exports::{Published, Why, Withdrawal};
 use cdkd_core::references::imported::ImportSource;
-use cdkd_core::references::imports::{Reads, Save, record_imports};
+use cdkd_core::references::imports::{RecordedReads, Save, record_imports};
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::{Import, Record};
 use cdkd_core::timestamp::Timestamp;
@@ -340,7 +340,7 @@ fn a_broken_lock_is_fenced_off_first() {
 fn imports(record: &mut Record) {
     let import =
         Import { export_name: "X".into(), source_stack: "P".into(), source_region: "us-east-1".into() };
-    let reads = Reads { imports: [import].into(), ..Reads::default() };
+    let reads = RecordedReads { imports: [import].into(), ..RecordedReads::default() };
     record_imports(record, &reads, Save::Midway);
 }
 

@@ -292,7 +292,7 @@ fn check_record(input: &[u8]) {
             record.pending_deletes(),
             record.deploy(),
         );
-        let _ = cdkd_core::references::imports::Reads::from_record(record);
+        let _ = cdkd_core::references::imports::RecordedReads::from_record(record);
         rows.len()
     };
     let rows = read_everything(&read);

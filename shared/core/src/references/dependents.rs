@@ -23,7 +23,7 @@ use serde_json::Value;
 use super::deleted::DeletedResources;
 use super::export_state::root_stack_of;
 use super::extract::{RecordReferences, digest};
-use super::imports::Reads;
+use super::imports::RecordedReads;
 use super::scan::{self, Consumer, Scan};
 use super::{abridged, origins};
 use crate::address::{ResourceAddress, StackPath};
@@ -124,7 +124,7 @@ pub fn find<'r>(
 struct StackRecord<'r> {
     key: &'r RecordKey,
     record: &'r RecordReferences,
-    reads: &'r Reads,
+    reads: &'r RecordedReads,
 }
 
 impl StackRecord<'_> {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::export_state::root_stack_of;
 use super::extract::RecordReferences;
-use super::imports::Reads;
+use super::imports::RecordedReads;
 use super::readers::for_moved_resources;
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
@@ -37,7 +37,7 @@ pub struct Edge {
 
 impl Edge {
     /// Returns the edges from a record to other stacks.
-    pub fn from_reads(key: &RecordKey, reads: &Reads) -> BTreeSet<Self> {
+    pub fn from_reads(key: &RecordKey, reads: &RecordedReads) -> BTreeSet<Self> {
         let imports = reads
             .imports
             .iter()
@@ -67,7 +67,7 @@ impl Edge {
 /// Returns what each stack reads from other stacks. Invalid records are skipped.
 pub fn reads_of_valid_records<'r>(
     records: &[Extract<'r>],
-) -> impl Iterator<Item = (&'r RecordKey, &'r Reads)> {
+) -> impl Iterator<Item = (&'r RecordKey, &'r RecordedReads)> {
     records.iter().filter_map(|(key, extract)| {
         let extract = extract.ok()?;
         let reads = extract.reads.as_ref().ok()?;

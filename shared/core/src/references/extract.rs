@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-use super::imports::Reads;
+use super::imports::RecordedReads;
 use crate::error::Result;
 use crate::name::{ExportName, RecordKey, Region, StackName};
 use crate::state::{Deploy, Provenances, ReadValues, Record, RetiredExports};
@@ -44,7 +44,7 @@ pub struct RecordReferences {
     pub says_exports: bool,
     /// What the stack reads from other stacks, or the error if a list does not have the documented form.
     #[serde(with = "reads")]
-    pub reads: Result<Reads>,
+    pub reads: Result<RecordedReads>,
     /// The exports that other stacks can import now, with their values in stored form.
     pub exports: ExportValues,
     /// The *held* exports: those in `exports` that have left the template, and stay only until their consumers are
@@ -144,7 +144,7 @@ impl RecordReferences {
             former_outputs: former_outputs(record),
             says_imports: record.lists_imports(),
             says_exports: record.lists_exports(),
-            reads: Reads::from_record(record),
+            reads: RecordedReads::from_record(record),
             retired,
             held,
             exports,
@@ -324,11 +324,11 @@ mod reads {
 
     use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
 
-    use super::Reads;
+    use super::RecordedReads;
     use crate::error::Result;
 
     pub(crate) fn serialize<S: Serializer>(
-        reads: &Result<Reads>,
+        reads: &Result<RecordedReads>,
         serializer: S,
     ) -> std::result::Result<S::Ok, S::Error> {
         match reads {
@@ -339,8 +339,8 @@ mod reads {
 
     pub fn deserialize<'d, D: Deserializer<'d>>(
         deserializer: D,
-    ) -> std::result::Result<Result<Reads>, D::Error> {
-        Reads::deserialize(deserializer).map(Ok)
+    ) -> std::result::Result<Result<RecordedReads>, D::Error> {
+        RecordedReads::deserialize(deserializer).map(Ok)
     }
 }
 

@@ -22,7 +22,7 @@
 
 use std::collections::BTreeSet;
 
-use super::imports::Reads;
+use super::imports::RecordedReads;
 use crate::address::ResourceAddress;
 use crate::name::ExportName;
 use crate::safeguard::Safeguard;
@@ -78,7 +78,7 @@ fn imported_names(record: &Record) -> BTreeSet<ExportName> {
 ///   its delete. An earlier value is kept only if one of these resources may use it.
 pub(super) fn combine(
     record: &Record,
-    now: &Reads,
+    now: &RecordedReads,
     leftovers: Option<&BTreeSet<ResourceAddress>>,
 ) -> Provenances {
     // Only tests switch a safeguard off. Without this one, all earlier values are kept.

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::export_state::root_stack_of;
 use super::extract::digest;
-use super::imports::Reads;
+use super::imports::RecordedReads;
 use super::resolve::FoundValue;
 use crate::address::split_parent;
 use crate::error::{Code, Error, Result, TemplateLocation};
@@ -158,8 +158,8 @@ impl Imported {
     /// Returns the imports and reads to store in the record of one stack or nested stack. `self` may have the values
     /// for a root stack and all its nested stacks, and `template_reads` says which of these values the one template
     /// uses. Reads of outputs in accounts other than `account` are not recorded (requirement G7).
-    pub fn reads_to_record(&self, template_reads: &template::Reads, account: &str) -> Reads {
-        let mut reads = Reads::default();
+    pub fn reads_to_record(&self, template_reads: &template::Reads, account: &str) -> RecordedReads {
+        let mut reads = RecordedReads::default();
         self.add_used_imports(&mut reads, template_reads);
 
         for (output, found) in &self.outputs {
@@ -178,7 +178,7 @@ impl Imported {
     }
 
     /// Adds to `reads` the imports that a template uses.
-    fn add_used_imports(&self, reads: &mut Reads, template_reads: &template::Reads) {
+    fn add_used_imports(&self, reads: &mut RecordedReads, template_reads: &template::Reads) {
         for (name, found) in &self.exports {
             if template_reads.exports.contains_key(name) {
                 reads.imports.insert(found.import(name));
@@ -274,7 +274,7 @@ fn entry_to_record(
 }
 
 /// Adds the read of an output, with the digest of its value.
-fn add_output_read(reads: &mut Reads, entry: crate::state::OutputRead, value: &Value) {
+fn add_output_read(reads: &mut RecordedReads, entry: crate::state::OutputRead, value: &Value) {
     reads.read_values.insert(entry.id(), BTreeSet::from([digest(value)]));
     reads.output_reads.insert(entry);
 }

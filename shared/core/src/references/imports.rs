@@ -32,7 +32,7 @@ use crate::state::{
 #[serde_with::apply(BTreeSet => #[serde(skip_serializing_if = "BTreeSet::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Reads {
+pub struct RecordedReads {
     pub imports: BTreeSet<Import>,
     /// All uses of `Fn::GetStackOutput`. In the record, `outputReads` lacks those that are in `cfnOutputReads`.
     pub output_reads: BTreeSet<OutputRead>,
@@ -51,7 +51,7 @@ pub struct Reads {
     pub depends_on: BTreeSet<Dependency>,
 }
 
-impl Reads {
+impl RecordedReads {
     /// Returns the reads on record.
     ///
     /// # Errors
@@ -126,7 +126,7 @@ pub enum RecordAction {
 
 /// Updates what the record says about the stacks from which its stack reads. `now` is what this run reads.
 /// What earlier saves of the run recorded is already in `record`.
-pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> RecordAction {
+pub fn record_imports(record: &mut Record, now: &RecordedReads, save: Save<'_>) -> RecordAction {
     // Without a list of leftovers, any resource may still have an earlier value, so all earlier values are kept.
     let unknown_leftovers = None;
 
@@ -147,7 +147,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
             update_lists(record, now, unknown_leftovers, OldEntries::Keep);
         }
         // The record already lists exactly what it did before the run, so it is left as it is.
-        Save::RolledBack if Reads::from_record(record).is_ok_and(|listed| listed == *now) => {}
+        Save::RolledBack if RecordedReads::from_record(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
             merge_lists(record, now, OldEntries::Remove);
             holds::set(record, now.holds.clone());
@@ -196,7 +196,7 @@ fn passes_on_through_retired_export(record: &Record) -> bool {
 /// values. If it is `None`, any resource may have them.
 fn update_lists(
     record: &mut Record,
-    now: &Reads,
+    now: &RecordedReads,
     leftovers: Option<&BTreeSet<ResourceAddress>>,
     old_entries: OldEntries,
 ) {
@@ -216,7 +216,7 @@ fn update_lists(
 /// Records what the stack reads `now`, and keeps an earlier import only if one of the `users` was given its value. For
 /// example, a function no longer imports the name of a table, but its published version still has that name in its
 /// environment. Unlike `update_lists`, this leaves `dependsOn` and `readValues` as they are.
-fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
+fn keep_captured(record: &mut Record, now: &RecordedReads, users: &BTreeSet<ResourceAddress>) {
     let imported_values = holds::combine(record, now, Some(users));
 
     let is_only_captured = |name: &ExportName| {
@@ -226,7 +226,7 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
     };
 
     // The captured imports are a subset of those on record.
-    let Ok(mut captured) = Reads::from_record(record) else {
+    let Ok(mut captured) = RecordedReads::from_record(record) else {
         // It is unknown which entries were captured, so all of them stay.
         return update_lists(record, now, Some(users), OldEntries::Keep);
     };
@@ -243,14 +243,14 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
 }
 
 /// Applies [`merge_list`] to all five lists.
-fn merge_lists(record: &mut Record, now: &Reads, old_entries: OldEntries) {
+fn merge_lists(record: &mut Record, now: &RecordedReads, old_entries: OldEntries) {
     merge_list(record, &now.imports, old_entries);
     merge_output_reads(record, now, old_entries);
     merge_list(record, &now.cfn_imports, old_entries);
     merge_list(record, &now.depends_on, old_entries);
 }
 
-fn merge_output_reads(record: &mut Record, now: &Reads, old_entries: OldEntries) {
+fn merge_output_reads(record: &mut Record, now: &RecordedReads, old_entries: OldEntries) {
     let from_cdkd = now.output_reads.iter().filter(|read| !now.is_from_cloudformation(read));
     merge_list(record, &from_cdkd.cloned().collect(), old_entries);
     merge_list(record, &now.cfn_output_reads, old_entries);
@@ -294,10 +294,10 @@ mod tests {
         Import { export_name: name.into(), source_stack: source.into(), source_region: "us-east-1".into() }
     }
 
-    fn reads(imports: &[(&str, &str)]) -> Reads {
-        Reads {
+    fn reads(imports: &[(&str, &str)]) -> RecordedReads {
+        RecordedReads {
             imports: imports.iter().map(|(name, source)| import(name, source)).collect(),
-            ..Reads::default()
+            ..RecordedReads::default()
         }
     }
 
@@ -351,7 +351,11 @@ mod tests {
             stored["origins"] = json!({ "Old": [{ "resources": { "0123456789abcdef": stacks } }] });
             let mut record = Record::parse(stored.to_string().as_bytes(), &key("C")).unwrap();
 
-            record_imports(&mut record, &Reads::default(), Save::Success { wanted: &BTreeSet::new() });
+            record_imports(
+                &mut record,
+                &RecordedReads::default(),
+                Save::Success { wanted: &BTreeSet::new() },
+            );
             assert_eq!(imports(&record), expected);
         }
     }
@@ -421,7 +425,7 @@ mod tests {
         record_imports(&mut now, &reads(&[("New", "P")]), Save::Midway);
         assert_ne!(now, found);
         assert_eq!(
-            record_imports(&mut now, &Reads::default(), Save::AsFound { found: Some(&found) }),
+            record_imports(&mut now, &RecordedReads::default(), Save::AsFound { found: Some(&found) }),
             RecordAction::Save
         );
         assert_eq!(now, found);
@@ -431,7 +435,7 @@ mod tests {
     fn e28_a_first_deploy_rolled_back_to_nothing_leaves_no_record() {
         let mut first = consumer("C", &[("X", "P")]);
         let as_found = Save::AsFound { found: None };
-        assert_eq!(record_imports(&mut first, &Reads::default(), as_found), RecordAction::Delete);
+        assert_eq!(record_imports(&mut first, &RecordedReads::default(), as_found), RecordAction::Delete);
         // If a resource is left, the imports that it may use stay.
         first.put_resource(&"Q".into(), ResourceState::new("AWS::SQS::Queue", "q"));
         assert_eq!(record_imports(&mut first, &reads(&[("Y", "P")]), as_found), RecordAction::Save);
@@ -456,7 +460,7 @@ mod tests {
             output_name: name.into(),
         };
         let cfn = CfnImport { export_name: "V".into(), source_region: "us-east-1".into() };
-        let now = Reads {
+        let now = RecordedReads {
             output_reads: [read("B"), read("A")].into(),
             read_values: ["A", "B"].map(|name| (read(name).id(), ["digest".to_owned()].into())).into(),
             cfn_imports: [cfn].into(),
@@ -465,12 +469,12 @@ mod tests {
         let mut record = record("C", json!({}));
         let before = record.clone();
         record_imports(&mut record, &now, Save::Midway);
-        assert_eq!(Reads::from_record(&record).unwrap(), now);
+        assert_eq!(RecordedReads::from_record(&record).unwrap(), now);
         // Saving the same reads again changes nothing, not even the order.
         let same = record.clone();
         record_imports(&mut record, &now, Save::Success { wanted: &ids(&[]) });
         assert_eq!(record, same);
-        record_imports(&mut record, &Reads::default(), Save::Success { wanted: &ids(&[]) });
+        record_imports(&mut record, &RecordedReads::default(), Save::Success { wanted: &ids(&[]) });
         assert_eq!(record, before);
     }
 

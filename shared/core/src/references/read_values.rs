@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::extract::digest;
-use super::imports::Reads;
+use super::imports::RecordedReads;
 use crate::state::{CURRENT_VERSION, CfnOutputRead, OutputRead, ReadValues, Record};
 
 /// Stands in place of a digest if the value was read by an earlier version of cdkd, or by another tool, which did not
@@ -36,7 +36,7 @@ pub enum Match {
     Unknown,
 }
 
-impl Reads {
+impl RecordedReads {
     /// Compares the values that this stack has got through `read` with the output's `value`, which is `None` if the output is
     /// gone.
     pub fn compare(&self, read: &OutputRead, value: Option<&Value>) -> Match {
@@ -90,7 +90,7 @@ pub(super) fn on_record(record: &Record) -> ReadValues {
 ///
 /// Call this before the new reads are added to the record. Otherwise a new read would look like an earlier read with an
 /// unknown value.
-pub(super) fn combine(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
+pub(super) fn combine(record: &Record, now: &RecordedReads, is_applied: bool) -> ReadValues {
     let mut recorded_values = on_record(record);
     let mut combined_values = now.read_values.clone();
     for read in recorded_reads(record) {
@@ -137,23 +137,23 @@ mod tests {
         }
     }
 
-    fn reading(value: &str) -> Reads {
-        Reads {
+    fn reading(value: &str) -> RecordedReads {
+        RecordedReads {
             output_reads: [read()].into(),
             read_values: [(read().id(), [digest(&json!(value))].into())].into(),
-            ..Reads::default()
+            ..RecordedReads::default()
         }
     }
 
     fn compared(record: &Record, value: &str) -> Match {
-        Reads::from_record(record).unwrap().compare(&read(), Some(&json!(value)))
+        RecordedReads::from_record(record).unwrap().compare(&read(), Some(&json!(value)))
     }
 
     #[test]
     fn g13_a_reader_has_both_values_until_its_deploy_is_applied() {
         let mut record = Record::new(&RecordKey::parse("Front", "us-east-1").unwrap());
         record_imports(&mut record, &reading("old"), Save::Success { wanted: &BTreeSet::new() });
-        let before = Reads::from_record(&record).unwrap();
+        let before = RecordedReads::from_record(&record).unwrap();
         assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Same, Match::Different]);
 
         record_imports(&mut record, &reading("new"), Save::Midway);
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn a_value_of_an_earlier_version_stays_unknown_until_a_deploy_is_applied() {
         let mut record = Record::new(&RecordKey::parse("Front", "us-east-1").unwrap());
-        let earlier = Reads { output_reads: [read()].into(), ..Reads::default() };
+        let earlier = RecordedReads { output_reads: [read()].into(), ..RecordedReads::default() };
         record_imports(&mut record, &earlier, Save::RolledBack);
         assert_eq!(compared(&record, "new"), Match::Unknown);
         record_imports(&mut record, &reading("new"), Save::Midway);

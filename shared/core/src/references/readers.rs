@@ -19,7 +19,7 @@ use super::abridged;
 use super::edges::{Edge, EdgeKind, Edges, Extract, reads_of_valid_records};
 use super::export_state::{Producer, root_stack_of};
 use super::extract::digest;
-use super::imports::Reads;
+use super::imports::RecordedReads;
 use super::read_values::Match;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
@@ -51,12 +51,12 @@ pub struct Reader<'r> {
     read: &'r OutputRead,
     /// All that the reader's record says about other stacks, including the digests of the values that it has read.
     #[serde(skip)]
-    reads: &'r Reads,
+    reads: &'r RecordedReads,
 }
 
 impl<'r> Reader<'r> {
     /// Returns one `Reader` for each output that the stack `key` reads from outside of its own tree of nested stacks.
-    pub fn all_of(key: &'r RecordKey, reads: &'r Reads) -> impl Iterator<Item = Self> {
+    pub fn all_of(key: &'r RecordKey, reads: &'r RecordedReads) -> impl Iterator<Item = Self> {
         reads.output_reads.iter().filter_map(move |read| {
             let source = RecordKey::parse(&read.source_stack, &read.source_region).ok()?;
             if root_stack_of(&source) == root_stack_of(key) {
@@ -288,17 +288,21 @@ pub(crate) mod tests {
 
     /// Returns what a stack reads that has a value of the output `Name` of another one. Without a value, an
     /// earlier version of cdkd has read it.
-    pub(crate) fn reading(source: &str, value: Option<&str>) -> Reads {
+    pub(crate) fn reading(source: &str, value: Option<&str>) -> RecordedReads {
         let read = OutputRead {
             source_stack: source.into(),
             source_region: "us-east-1".into(),
             output_name: "Name".into(),
         };
         let values = value.map(|value| (read.id(), [digest(&json!(value))].into()));
-        Reads { output_reads: [read].into(), read_values: values.into_iter().collect(), ..Reads::default() }
+        RecordedReads {
+            output_reads: [read].into(),
+            read_values: values.into_iter().collect(),
+            ..RecordedReads::default()
+        }
     }
 
-    pub(crate) fn extract(stack: &str, reads: Reads) -> (RecordKey, RecordReferences) {
+    pub(crate) fn extract(stack: &str, reads: RecordedReads) -> (RecordKey, RecordReferences) {
         (
             key(stack),
             RecordReferences { reads: Ok(reads), ..RecordReferences::from_record(&Record::new(&key(stack))) },

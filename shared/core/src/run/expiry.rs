@@ -185,16 +185,16 @@ mod tests {
     use super::*;
     use crate::error::{Code, Error};
     use crate::references::edges::tests::key;
-    use crate::references::imports::Reads;
+    use crate::references::imports::RecordedReads;
     use crate::references::readers::tests::{extract, reading};
     use crate::state::Dependency;
 
-    fn depending_on(stack: &str) -> Reads {
+    fn depending_on(stack: &str) -> RecordedReads {
         let dependency = Dependency { source_stack: stack.into(), source_region: "us-east-1".into() };
-        Reads { depends_on: [dependency].into(), ..Reads::default() }
+        RecordedReads { depends_on: [dependency].into(), ..RecordedReads::default() }
     }
 
-    fn groups(over: &[&str], stacks: Vec<(&str, Reads)>) -> Vec<String> {
+    fn groups(over: &[&str], stacks: Vec<(&str, RecordedReads)>) -> Vec<String> {
         let stored: Vec<_> = stacks.into_iter().map(|(name, reads)| extract(name, reads)).collect();
         let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
         let names =
@@ -208,7 +208,9 @@ mod tests {
     #[test]
     fn g14_a_stack_does_not_expire_under_another_one() {
         for reads in [reading("A", Some("x")), reading("A", None), depending_on("A")] {
-            let stacks = || vec![("A", Reads::default()), ("B", reads.clone()), ("C", Reads::default())];
+            let stacks = || {
+                vec![("A", RecordedReads::default()), ("B", reads.clone()), ("C", RecordedReads::default())]
+            };
             assert_eq!(groups(&["A", "C"], stacks()), ["C"]);
             assert_eq!(groups(&["A", "B"], stacks()), ["B"]);
         }
@@ -223,7 +225,7 @@ mod tests {
 
     #[test]
     fn nothing_expires_while_a_record_cannot_be_read() {
-        let (own, record) = extract("A", Reads::default());
+        let (own, record) = extract("A", RecordedReads::default());
         let other = key("B");
         let error = Error::new(Code::InvalidState, "it is no JSON");
         assert!(

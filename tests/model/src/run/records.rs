@@ -381,7 +381,7 @@ impl Run {
         let mut written = (*planned).clone();
         for part in written.parts.values_mut() {
             if off(Safeguard::ImportsFirst) {
-                part.reads = cdkd_core::references::imports::Reads::default();
+                part.reads = cdkd_core::references::imports::RecordedReads::default();
             }
             if off(Safeguard::ClaimsFirst) {
                 part.difference.claims.clear();

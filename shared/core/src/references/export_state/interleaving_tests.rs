@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::tests::published;
 use super::{DroppedExports, Producer, publish, recheck_export, republish, withdraw, withdraw_all};
 use crate::references::extract::RecordReferences;
-use crate::references::imports::{self, Reads, Save};
+use crate::references::imports::{self, RecordedReads, Save};
 use crate::references::testing::{consumer, key, producer, record};
 use crate::references::{resolve, scan};
 use crate::state::Record;
@@ -90,7 +90,7 @@ impl World {
                     source_stack: "P".into(),
                     source_region: "us-east-1".into(),
                 };
-                let now = Reads { imports: [import].into(), ..Reads::default() };
+                let now = RecordedReads { imports: [import].into(), ..RecordedReads::default() };
                 imports::record_imports(&mut self.consumer, &now, Save::Midway);
                 2
             }
@@ -188,7 +188,7 @@ impl Embrace {
                     let wanted = BTreeSet::new();
                     imports::record_imports(
                         &mut self.within,
-                        &Reads::default(),
+                        &RecordedReads::default(),
                         Save::Success { wanted: &wanted },
                     );
                 }
@@ -233,7 +233,7 @@ impl Embrace {
                     source_stack: "P".into(),
                     source_region: "us-east-1".into(),
                 };
-                let now = Reads { imports: [import].into(), ..Reads::default() };
+                let now = RecordedReads { imports: [import].into(), ..RecordedReads::default() };
                 imports::record_imports(&mut self.outside, &now, Save::Midway);
                 2
             }

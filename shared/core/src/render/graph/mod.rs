@@ -22,7 +22,7 @@ use crate::name::{ExportName, RecordKey};
 use crate::references::edges::Extract;
 use crate::references::export_state::root_stack_of;
 use crate::references::extract::{RecordReferences, digest};
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Outputs};
 use crate::references::scan::repair_hint;
@@ -148,7 +148,7 @@ enum Kind {
 /// The references of one stack, from a record that could be read in full.
 struct StackReferences<'r> {
     record: &'r RecordReferences,
-    reads: &'r Reads,
+    reads: &'r RecordedReads,
 }
 
 type ReferencesByStack<'r> = BTreeMap<&'r RecordKey, StackReferences<'r>>;

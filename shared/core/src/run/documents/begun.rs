@@ -12,7 +12,7 @@ use crate::digest::Digest;
 use crate::input::options::is_default;
 use crate::name::ExportName;
 use crate::references::extract::by_export;
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::run::document;
 use crate::schema;
 use crate::stack_plan::{Plan, Step};
@@ -51,7 +51,7 @@ pub struct Begun {
     pub revision: Option<Digest>,
     /// The imports and output reads of each stack before the run, by its path. A rollback restores them.
     #[serde(default)]
-    pub reads: BTreeMap<StackPath, Reads>,
+    pub reads: BTreeMap<StackPath, RecordedReads>,
     /// The resources that had the deletion policy `Retain`. If the record has more of them after a rollback, they are from this
     /// run, and may still use its new imports.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -76,7 +76,7 @@ impl Begun {
         for (path, record) in records.all_records() {
             let export_names: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
             withdrawing.insert(path.to_owned(), export_names);
-            if let Ok(reads_of_stack) = Reads::from_record(record) {
+            if let Ok(reads_of_stack) = RecordedReads::from_record(record) {
                 reads.insert(path.to_owned(), reads_of_stack);
             }
         }

@@ -17,7 +17,7 @@ use crate::format::Format;
 use crate::input::options::is_default;
 use crate::name::RecordKey;
 use crate::references::edges::{Edge, EdgeKind};
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::revision::log::{LoggedRun, RollbackPoint};
 use crate::run::id_in_run;
 use crate::state::Record;
@@ -216,6 +216,6 @@ impl DeploySummary {
 
 /// Returns the stacks on which a record depends without using their values, as after `addDependency`.
 pub fn order_only_dependencies(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
-    let edges = Edge::from_reads(key, &Reads::from_record(record).unwrap_or_default());
+    let edges = Edge::from_reads(key, &RecordedReads::from_record(record).unwrap_or_default());
     edges.into_iter().filter(|edge| edge.kind == EdgeKind::Order).map(|edge| edge.producer).collect()
 }

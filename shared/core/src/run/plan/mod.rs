@@ -48,7 +48,7 @@ use crate::name::{Account, RecordKey};
 use crate::protocol::handshake::StackIntent;
 use crate::references::edges::{Edge, EdgeKind, Edges};
 use crate::references::export_state::{DroppedExports, root_stack_of};
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::run::StackReason;
 use crate::run::documents::config::RunConfig;
 use crate::run::guards::Guards;
@@ -206,7 +206,7 @@ impl StackPlan {
     fn edges(&self) -> BTreeSet<Edge> {
         let mut edges = BTreeSet::new();
         for (path, record) in self.records() {
-            let recorded_reads = Reads::from_record(record).unwrap_or_default();
+            let recorded_reads = RecordedReads::from_record(record).unwrap_or_default();
             edges.extend(Edge::from_reads(&path.record_key(self.key()), &recorded_reads));
         }
 

@@ -18,7 +18,7 @@ use crate::name::RecordKey;
 use crate::references::edges::Edge;
 use crate::references::export_state::root_stack_of;
 use crate::references::holds;
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::run::RunOperation;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::values::provenance::fingerprint;
@@ -363,7 +363,7 @@ fn readers_of_moved_resources(records: &[(usize, &Record)]) -> IndexEdges {
         }
 
         for &(reader, reader_record) in records {
-            let Ok(reads) = Reads::from_record(reader_record) else { continue };
+            let Ok(reads) = RecordedReads::from_record(reader_record) else { continue };
             let may_have_moved_value =
                 |read: &OutputRead| former_outputs.iter().any(|outputs| reads.may_have(read, outputs));
             if reads.output_reads.iter().any(may_have_moved_value) {

@@ -371,8 +371,8 @@ impl UnplannedStack {
     fn has_recorded_reads(&self, path: &StackPath, changes: &StackChanges) -> bool {
         // Unreadable lists count as empty, so a stack that reads anything then does not skip the handshake.
         let recorded = match self.record_at(path) {
-            Some(record) => imports::Reads::from_record(record).unwrap_or_default(),
-            None => imports::Reads::default(),
+            Some(record) => imports::RecordedReads::from_record(record).unwrap_or_default(),
+            None => imports::RecordedReads::default(),
         };
         // `cfn_output_reads` needs no comparison of its own, because `output_reads` includes its entries.
         changes.reads.imports.is_subset(&recorded.imports)

@@ -35,7 +35,7 @@ pub struct StackChanges {
     /// How its exports differ from the recorded ones.
     pub difference: Difference,
     /// What the stack reads from others, as its record will list it.
-    pub reads: imports::Reads,
+    pub reads: imports::RecordedReads,
     /// The names of the outputs and exports whose values no step can change or remove. `new` leaves the set empty, and
     /// `set_certain` fills it. `run/plan/certainty.rs` reads it, to tell whether the plan of a consumer may change.
     pub certain: BTreeSet<String>,
@@ -51,7 +51,7 @@ impl StackChanges {
         listing: OutputEntries,
         references: &References,
         doomed: &DeletedResources,
-        reads: imports::Reads,
+        reads: imports::RecordedReads,
     ) -> Self {
         let difference = exports::difference(before, &listing, references, doomed);
         Self { listing, difference, reads, certain: BTreeSet::new() }

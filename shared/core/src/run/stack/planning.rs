@@ -190,17 +190,17 @@ impl UnplannedStack {
             let Some(before) = self.record_before_plan(path) else { continue };
             let no_outputs = OutputEntries::default();
             let no_references = References::default();
-            let no_reads = imports::Reads::default();
+            let no_reads = imports::RecordedReads::default();
             let changes = StackChanges::new(&before, no_outputs, &no_references, deleted, no_reads);
             parts.insert(path.clone(), changes);
         }
     }
 
     /// Returns what the record at a path will list as read from other stacks.
-    fn reads_to_record(&self, path: &StackPath, imported: &Imported) -> imports::Reads {
+    fn reads_to_record(&self, path: &StackPath, imported: &Imported) -> imports::RecordedReads {
         let mut reads = match self.own_reads.get(path) {
             Some(reads) => imported.reads_to_record(reads, self.routing.account.as_str()),
-            None => imports::Reads::default(),
+            None => imports::RecordedReads::default(),
         };
         if path.is_root() {
             // Dependencies from which the stack reads no value are listed separately, because no import shows them.

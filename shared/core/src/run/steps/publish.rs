@@ -24,7 +24,7 @@ use crate::error::Result;
 use crate::name::{ExportName, RecordKey};
 use crate::references::exports::Published;
 use crate::references::extract::by_export;
-use crate::references::imports::{Reads, Save, record_imports};
+use crate::references::imports::{RecordedReads, Save, record_imports};
 use crate::references::{export_state, exports, origins};
 use crate::revision::EncodedRevision;
 use crate::run::documents::begun::stack_id_of;
@@ -73,7 +73,7 @@ pub struct Evaluation {
 pub struct StackEvaluation {
     pub published: Published,
     /// What the stack reads from others, as its record will list it.
-    pub reads: Reads,
+    pub reads: RecordedReads,
     /// The settings that the record keeps until the next deploy. Whether this deploy succeeded is filled in later.
     pub deploy: Deploy,
 }
@@ -378,7 +378,7 @@ pub(crate) fn record_reads(
     evaluation: &Evaluation,
     is_complete: bool,
 ) {
-    let no_reads = Reads::default();
+    let no_reads = RecordedReads::default();
 
     for (path, record) in records.all_records_mut() {
         let reads = evaluation.stacks.get(path).map_or(&no_reads, |stack| &stack.reads);
@@ -487,7 +487,10 @@ pub(crate) mod testing {
                 export_names: exports.iter().map(|name| (*name).into()).collect(),
                 ..Published::default()
             },
-            reads: Reads { imports: imports.iter().map(|name| import(name)).collect(), ..Reads::default() },
+            reads: RecordedReads {
+                imports: imports.iter().map(|name| import(name)).collect(),
+                ..RecordedReads::default()
+            },
             deploy: Deploy { stack_id: "id".into(), ..Deploy::default() },
         };
         Evaluation {

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind, Extract};
 use crate::references::export_state::root_stack_of;
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::references::proxy;
 use crate::references::scan::Scan;
 use crate::run::Action;
@@ -219,7 +219,7 @@ impl StackPlan {
         let mut producers: BTreeSet<_> =
             imported_values.map(|imported| root_stack_of(&imported.producer)).collect();
         for (_, record) in self.records() {
-            let Ok(reads) = Reads::from_record(record) else { continue };
+            let Ok(reads) = RecordedReads::from_record(record) else { continue };
             let edges =
                 Edge::from_reads(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);
             producers.extend(edges.map(|edge| edge.producer));

@@ -16,7 +16,7 @@ use crate::json;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::references::contains_name;
 use crate::references::edges::Edge;
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::resource_types::{companion, facts, holds_data, holds_data_of_app, is_of_iam};
 use crate::run::plan::{Deployment, RunPlan, StackPlan};
 use crate::schema;
@@ -130,9 +130,9 @@ impl NewStore {
 impl Deployment {
     /// Returns the stacks of which this stack stops using a value.
     pub(crate) fn former_producers(&self) -> BTreeSet<RecordKey> {
-        let mut ending_reads = Reads::default();
+        let mut ending_reads = RecordedReads::default();
         for (_, record) in self.stack.records() {
-            let reads = Reads::from_record(record).unwrap_or_default();
+            let reads = RecordedReads::from_record(record).unwrap_or_default();
             ending_reads.imports.extend(reads.imports);
             ending_reads.output_reads.extend(reads.output_reads);
         }

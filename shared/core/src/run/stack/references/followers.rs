@@ -16,7 +16,7 @@ use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind};
 use crate::references::export_state::root_stack_of;
 use crate::references::extract::RecordReferences;
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::revision::{Revision, required_resources};
 use crate::run::stack::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
@@ -90,7 +90,7 @@ fn exporters_by_name<'a>(
 }
 
 /// Returns the stacks whose values `consumer` uses, according to the imports and output reads in its record.
-fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) -> Vec<RecordKey> {
+fn producers_of(consumer: &RecordKey, reads: &RecordedReads, exporters: &Exporters<'_>) -> Vec<RecordKey> {
     let mut producers: Vec<RecordKey> = Vec::new();
     for import in &reads.imports {
         producers.extend(RecordKey::parse(import.source_stack.as_str(), import.source_region.as_str()).ok());
@@ -167,7 +167,7 @@ impl UnplannedStack {
                     && read.source.region.as_str() == recorded_read.source_region
             })
         };
-        let recorded_reads = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
+        let recorded_reads = self.records().filter_map(|(_, record)| RecordedReads::from_record(record).ok());
         self.has_left_over_imports()
             || recorded_reads.flat_map(|reads| reads.output_reads).any(|read| !is_in_templates(&read))
     }
@@ -176,7 +176,7 @@ impl UnplannedStack {
     /// import and fails without a rollback. The import stays on record, but the stored templates lack it.
     pub fn has_left_over_imports(&self) -> bool {
         let imports_in_templates = self.reads().exports;
-        let recorded_reads = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
+        let recorded_reads = self.records().filter_map(|(_, record)| RecordedReads::from_record(record).ok());
         recorded_reads
             .flat_map(|reads| reads.imports)
             .any(|import| !imports_in_templates.contains_key(import.export()))
@@ -187,7 +187,8 @@ impl UnplannedStack {
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
         self.records().all(|(path, record)| {
             // If the record cannot be compared with a plan, the stack may have any value.
-            let (Ok(recorded), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
+            let (Ok(recorded), Some(part)) = (RecordedReads::from_record(record), planned.parts.get(path))
+            else {
                 return false;
             };
             has_planned_output_values(&recorded, &part.reads)
@@ -197,12 +198,12 @@ impl UnplannedStack {
 }
 
 /// Whether each output that the plan reads has the same value on record.
-fn has_planned_output_values(recorded: &Reads, planned: &Reads) -> bool {
+fn has_planned_output_values(recorded: &RecordedReads, planned: &RecordedReads) -> bool {
     planned.read_values.iter().all(|(read, value)| recorded.read_values.get(read) == Some(value))
 }
 
 /// Whether a planned import is on record, and the stack has got no value through it but the planned one.
-fn is_import_current(import: &Import, recorded: &Reads, planned: &Reads) -> bool {
+fn is_import_current(import: &Import, recorded: &RecordedReads, planned: &RecordedReads) -> bool {
     let name = import.export();
     let is_on_record = recorded.imports.contains(import)
         || recorded.cfn_imports.iter().any(|cfn_import| cfn_import.export_name == *name);

@@ -16,7 +16,7 @@ use crate::name::RecordKey;
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::deleted::DeletedResources;
 use crate::references::export_state;
-use crate::references::imports::{Reads, RecordAction, Save, record_imports};
+use crate::references::imports::{RecordAction, RecordedReads, Save, record_imports};
 use crate::run::documents::begun::Begun;
 use crate::run::stack::{Planned, note_deploy};
 use crate::stack_plan::{self, Exposure, Plan, Retained};
@@ -147,7 +147,7 @@ pub fn roll_back_intent(
         let withdrawn_by_earlier_run = begun.withdrawn(path);
         export_state::roll_back_intent(record, found, withdrawn_by_earlier_run);
         // The refused run has used no import. `AsFound` restores the imports that the record had before.
-        let no_reads = Reads::default();
+        let no_reads = RecordedReads::default();
         let action = record_imports(record, &no_reads, Save::AsFound { found });
         if path.is_root() {
             record_action = action;
@@ -177,7 +177,7 @@ mod tests {
                 claims: claims.iter().map(|name| (*name).into()).collect(),
                 ..Difference::default()
             },
-            reads: Reads { imports: [import.clone()].into(), ..Reads::default() },
+            reads: RecordedReads { imports: [import.clone()].into(), ..RecordedReads::default() },
             ..StackChanges::default()
         };
         Planned {

@@ -27,7 +27,7 @@ use crate::references::deleted::DeletedResources;
 use crate::references::export_state::{self, root_stack_of};
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
-use crate::references::imports::Reads;
+use crate::references::imports::RecordedReads;
 use crate::references::origins;
 use crate::references::scan::Consumer;
 use crate::run::stack::{UnplannedStack, with_withdrawn_exports_restored};
@@ -213,7 +213,7 @@ impl UnplannedStack {
         let imports_in_templates = self.reads().exports;
         let imports = self
             .records()
-            .filter_map(|(_, record)| Reads::from_record(record).ok())
+            .filter_map(|(_, record)| RecordedReads::from_record(record).ok())
             .flat_map(|reads| reads.imports);
         imports
             .map(|import| import.export().clone())
@@ -389,7 +389,8 @@ impl UnplannedStack {
     }
 
     fn has_recorded_import(&self, name: &ExportName) -> bool {
-        let mut recorded_reads = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
+        let mut recorded_reads =
+            self.records().filter_map(|(_, record)| RecordedReads::from_record(record).ok());
         recorded_reads.any(|reads| {
             reads.imports.iter().any(|import| import.export() == name)
                 || reads.cfn_imports.iter().any(|import| import.export() == name)
