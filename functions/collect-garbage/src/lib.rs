@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use cdkd_aws::assets::registry::Repository;
 use cdkd_aws::edge::parse_payload;
-use cdkd_aws::{Invocation, settings, system};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;
 use cdkd_core::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
@@ -79,7 +79,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value> {
     let region: Region = payload.region.parse()?;
     let older_than = parse_age(&payload.older_than)?;
-    let now = settings::now();
+    let now = system::now();
     let margin = MARGIN.min(invocation.time_left(Duration::ZERO) / 2);
     let Some(bootstrap_marker) = invocation.assets.read_marker(&region).await? else {
         return Ok(json!({
@@ -174,7 +174,7 @@ async fn mark_and_delete(
         // batch: either no asset is due any more, or the time is up.
         let is_out_of_time = invocation.time_left(margin).is_zero();
         let batch_limit = if is_out_of_time { 0 } else { ASSETS_PER_BATCH };
-        let deletion_ends_by = settings::now() + DELETE_TIMEOUT + LATE_REQUEST_ALLOWANCE;
+        let deletion_ends_by = system::now() + DELETE_TIMEOUT + LATE_REQUEST_ALLOWANCE;
         let mut verdicts = Vec::new();
         let mut batch = Vec::new();
         invocation

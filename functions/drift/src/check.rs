@@ -111,7 +111,7 @@ impl Checker<'_> {
         margin: Duration,
     ) -> CheckedStack {
         let Self { invocation, run, key, .. } = *self;
-        let deadline = settings::now() + longest_wait;
+        let deadline = system::now() + longest_wait;
         loop {
             let comparison =
                 system::timeout(invocation.time_left(margin), self.compare_stack(other_stacks)).await;
@@ -121,7 +121,7 @@ impl Checker<'_> {
                 Err(_timed_out) => CheckedStack::failed(key.clone(), &too_large_error(key)),
             };
             // Only a stack that another run was changing (`busy`) is compared again.
-            if !stack.busy || settings::now() >= deadline {
+            if !stack.busy || system::now() >= deadline {
                 return stack;
             }
 
@@ -230,7 +230,7 @@ impl Checker<'_> {
         // the record as it was. Only `earlier_lock` can show such a run.
         let records = self.invocation.state.records();
         let current_lock = records.read_lock(self.key).await?;
-        if current_lock.iter().chain(earlier_lock).any(|lock| !lock.has_expired(settings::now())) {
+        if current_lock.iter().chain(earlier_lock).any(|lock| !lock.has_expired(system::now())) {
             return Ok(true);
         }
 

@@ -8,8 +8,8 @@ use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::other_stacks::OtherStacks;
+use cdkd_aws::system;
 use cdkd_aws::tasks::concurrently;
-use cdkd_aws::{settings, system};
 use cdkd_core::drift::aliases::treat_manual_moves_as_drift;
 use cdkd_core::drift::not_compared::NotCompared;
 use cdkd_core::drift::observations::DriftBaseline;
@@ -110,7 +110,7 @@ impl<'r> StackReading<'r> {
             observations,
             secrets: StackSecrets::new(record, redactor),
             current_secrets: SecretReader::new(invocation, checker.run, region, record),
-            downloads_until: settings::now() + invocation.time_left(Duration::ZERO) / 3,
+            downloads_until: system::now() + invocation.time_left(Duration::ZERO) / 3,
             own_list_items: list_item_resources(record),
         }
     }

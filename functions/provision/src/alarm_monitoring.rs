@@ -5,8 +5,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use cdkd_aws::clients::alarms;
-use cdkd_aws::settings;
 use cdkd_aws::store::stack::Session;
+use cdkd_aws::system;
 use cdkd_core::Result;
 use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::run::guards::alarms::AlarmProblem;
@@ -33,7 +33,7 @@ impl<'s> Watch<'s> {
     /// Fails if an alarm has gone off. A failed poll is only logged, because the poll after the apply reads the alarms'
     /// whole history.
     pub async fn check(&self) -> Result<()> {
-        let now = settings::now();
+        let now = system::now();
         let Some(triggers) = self.triggers.as_ref() else {
             return Ok(());
         };

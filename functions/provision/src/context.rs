@@ -16,7 +16,7 @@ use cdkd_aws::providers::service_apis::ServiceApis;
 use cdkd_aws::providers::single_resource_stacks::SingleResourceStacks;
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::stack::Session;
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::Result;
 use cdkd_core::direct_calls;
 use cdkd_core::name::{Account, Region, ResourceType};
@@ -131,7 +131,7 @@ impl<'s> Context<'s> {
         call: Option<Sent<'_>>,
         request: impl Future<Output = ProviderResult<Progress>>,
     ) -> ProviderResult<Progress> {
-        let sent_at = settings::now();
+        let sent_at = system::now();
         let response = request.await;
         self.report_throttling(limiter_name, sent_at, &response);
         self.secrets.mask_response(response, |progress| self.masked(progress, call))

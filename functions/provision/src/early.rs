@@ -18,7 +18,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use cdkd_aws::store::stack::Session;
-use cdkd_aws::{Invocation, settings, system};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::lifecycle::{Engine, RollbackExtent, Worked};
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::call::End;
@@ -119,7 +119,7 @@ impl Round<'_> {
     async fn poll_until_over(&self) {
         // `start` says what the stack may create early, and whose progress that depends on.
         let watched_stacks = self.plan.start.stacks_to_poll();
-        let polling_since = settings::now();
+        let polling_since = system::now();
         loop {
             let waited = system::since(polling_since);
             system::sleep((waited / 50).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;

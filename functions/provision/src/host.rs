@@ -181,7 +181,7 @@ fn alarms_to_watch(config: &RunConfig) -> Option<RollbackTriggers> {
 
 impl Host for AwsHost<'_> {
     fn now(&self) -> Timestamp {
-        settings::now()
+        system::now()
     }
 
     fn sleep(&self, duration: Duration, jitter: bool) -> Pending<'_, ()> {

@@ -31,7 +31,7 @@ use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::edge::large_runs::with_wave_queue;
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
-use cdkd_aws::{Invocation, settings, system};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::assets::collect::{Destination, denied, missing_storage};
 use cdkd_core::error::Kind;
 use cdkd_core::garbage::marks::PublishAgain;
@@ -304,7 +304,7 @@ impl<'a> Publishing<'a> {
     /// Waits until `collect-garbage` has finished deleting the assets that have to be published again. This is very
     /// rare, and takes little more than a minute.
     async fn wait_for_deletions(&self) {
-        let time_until_deleted = self.being_deleted.after.since(settings::now());
+        let time_until_deleted = self.being_deleted.after.since(system::now());
         system::sleep(time_until_deleted.min(self.invocation.time_left(self.margin))).await;
     }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_aws::edge::batches::{BatchRef, ListPayload, Listed};
 use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_aws::tasks::concurrently;
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::Result;
 use cdkd_core::assembly::input::ScrubInput;
 use cdkd_core::input::selection::Selection;
@@ -25,7 +25,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     let input = ScrubInput::parse(&payload.input)?;
     let run =
         Run { dry_run: input.dry_run, ..Run::new(payload.execution, payload.name, RunOperation::Scrub) };
-    let began = settings::now();
+    let began = system::now();
 
     let inventory = list_stored_objects(invocation).await?;
     input.selection.check_names(inventory.stacks())?;

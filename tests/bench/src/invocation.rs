@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use cdkd_aws::edge::{self, StartupError};
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use serde_json::Value;
 
 /// The longest time that Lambda allows an invocation.
@@ -23,7 +23,7 @@ pub fn run<F: Future<Output = Result<Value, StartupError>>>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(async {
         let (aws, settings) = edge::connect().map_err(|error| told(&error))?;
-        let deadline = settings::now() + LIMIT;
+        let deadline = system::now() + LIMIT;
         work(task, Invocation::new(aws, settings, deadline, "bench".to_owned())).await
     });
     println!("{}", done?);

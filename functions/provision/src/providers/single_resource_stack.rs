@@ -91,7 +91,7 @@ pub(crate) struct StackProvider<'s> {
 impl Provider for StackProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let sent_at = settings::now();
+            let sent_at = system::now();
             let desired = call.states()?.desired;
             let type_name = &call.intent.type_name;
             let response = Box::pin(self.begin(call.intent.clone(), &desired)).await?;

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use cdkd_aws::providers::temporary_stacks::StackUpdate;
-use cdkd_aws::settings;
+use cdkd_aws::system;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::protocol::stack_update::Stage;
@@ -27,7 +27,7 @@ const NEXT_POLL: Duration = Duration::from_secs(1);
 pub(crate) struct TemporaryStackProvider<'s>(pub &'s Context<'s>);
 
 fn progress(stage: &Stage, status: Status) -> Progress {
-    let retry_after = Some(settings::now() + NEXT_POLL);
+    let retry_after = Some(system::now() + NEXT_POLL);
     Progress { request_token: stage.token(), status, identifier: None, model: None, retry_after }
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_aws::settings;
+use cdkd_aws::system;
 use cdkd_core::Result;
 use cdkd_core::protocol::handshake::HandshakeResult;
 use cdkd_core::references::export_state::DroppedExports;
@@ -35,7 +35,7 @@ pub(crate) async fn deploy(
 
     // The time is taken before the checks read the rollback alarms, so that no alarm can go off unnoticed between that
     // read and the monitoring.
-    let watched_since = plan.watches_alarms().then(settings::now);
+    let watched_since = plan.watches_alarms().then(system::now);
     let verdict = survey_and_judge(reader, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
 

@@ -7,7 +7,7 @@
 //! A `Deployment` is a stack with its plan. The *history* is the list of a stack's deploys from which a rollback
 //! chooses.
 
-use cdkd_aws::settings;
+use cdkd_aws::system;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::documents::plan::PlanDocument;
@@ -58,7 +58,7 @@ pub(crate) async fn deploy(
     .await?;
 
     // A stack that has waited long for its turn checks whether the run was cancelled in the meantime.
-    let has_waited = settings::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
+    let has_waited = system::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
     if has_waited && reader.is_cancelled(run).await {
         return Err(cancellation::error().detail("outcome", UnfinishedState::NotStarted.name()));
     }
@@ -82,7 +82,7 @@ pub(crate) async fn deploy(
     // The handshake also needs the names that this stack gives up, because its own nested stacks may take them.
     dropped_exports.extend(planned.dropped());
     // Add to the plan what the checks of the run have decided about this stack.
-    planned = planned.at_turn(prepared_stack, settings::now());
+    planned = planned.at_turn(prepared_stack, system::now());
 
     // In the *handshake*, the stack writes its new imports and withdrawn exports into its record, and then checks the
     // records of other stacks for conflicts. A stack skips that if its plan cannot affect another stack, or depend on

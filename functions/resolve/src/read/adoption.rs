@@ -76,7 +76,7 @@ impl<'r> AdoptedResources<'r> {
         loop {
             // All services of a region share one rate limit, which adapts to whether AWS throttles the requests.
             self.rates.wait_for_turn(region, self.invocation.time_left(Duration::ZERO)).await;
-            let sent_at = settings::now();
+            let sent_at = system::now();
             let response = live.read(type_name, identifier, schedule).await;
             let is_throttled = response.as_ref().is_err_and(|refused| refused.throttled);
             self.rates.record_response(region, sent_at, is_throttled);

@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use cdkd_aws::clients::{alarms, reviewer};
 use cdkd_aws::references::View;
-use cdkd_aws::settings;
 use cdkd_aws::store::catalog::RegionReferences;
+use cdkd_aws::system;
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::single_resource_stack;
 use cdkd_core::references::scan::Scan;
@@ -58,7 +58,7 @@ impl SurveyedState<'_> {
             alarm: self.alarm.clone(),
             // The review function is asked later, with `Reader::review`.
             review: None,
-            now: settings::now(),
+            now: system::now(),
         }
     }
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_aws::clients::quotas::unreserved_concurrency;
 use cdkd_aws::references::View;
 use cdkd_aws::store::stack::{Session, Taken};
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::lifecycle::needs_recovery;
@@ -319,7 +319,7 @@ async fn lock_and_load_all(
 
     // Each load runs to its end, even if another load fails. A load that stopped halfway would leave its fence in the
     // journal, and the next invocation would have to wait until that fence expires.
-    let begun_at = settings::now();
+    let begun_at = system::now();
     let loads = each(&taken_locks, |(key, taken)| {
         load_stack(invocation, run, key, taken, begun_at, configs.get(key).copied())
     })
@@ -381,7 +381,7 @@ async fn load_stack(
     // The id is used only if the stack has none yet.
     let id_if_new = match config.and_then(|config| config.adopted.as_ref()) {
         Some(adopted) => adopted.stack_id.clone(),
-        None => new_stack_id(&invocation.settings.account, key, settings::random()?),
+        None => new_stack_id(&invocation.settings.account, key, system::random()?),
     };
     let (locked, journal) =
         Session::take_over(invocation, run, key, taken, &id_if_new, async |session, mut records| {

@@ -10,7 +10,7 @@ use crate::each;
 use crate::locking::line::{holds_any_lock, lock_refusal, with_blocking_run};
 use cdkd_aws::references::View;
 use cdkd_aws::store::catalog::StackCatalog;
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::error::Cause;
@@ -344,7 +344,7 @@ async fn check_other_stacks(
         let external = ExternalState {
             records: extracts_by_region.iter().flat_map(|region| region.iter()).collect(),
             locks,
-            now: settings::now(),
+            now: system::now(),
             ..ExternalState::default()
         };
         check_destroy(&producers.iter().collect::<Vec<_>>(), keys, &external)?;

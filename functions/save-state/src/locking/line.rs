@@ -101,7 +101,7 @@ impl Line {
     /// Returns whether other runs hold its stacks or are ahead of it. The state machine passes that answer to `begin`
     /// as `hasWaited`.
     pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
-        let now = settings::now();
+        let now = system::now();
         let this_run = WaitingRun::while_publishing(self.position.clone(), stacks, now);
         // The document from `reserve_position` names no stacks yet (`is_reading`), and is replaced. A document that
         // already names stacks stays as it is.
@@ -135,7 +135,7 @@ impl Line {
         timeout: LockTimeout,
     ) -> Result<Attempt<HeldLocks>> {
         let fresh_document =
-            WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
+            WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, system::now());
         // Each try of `begin` computes a new deadline, which would let the run wait forever. So `merged_with_stored`
         // keeps the stored deadline if the run has already waited for locks. It also keeps the mark that a newer run
         // has superseded this run.
@@ -154,7 +154,7 @@ impl Line {
         // they are not, `refusal` gets the `StackLocked` error, and the next round answers `Wait` or `End`.
         loop {
             let is_first_question = liveness_by_run.is_empty();
-            match decide(&this_run, &earlier_runs, &liveness_by_run, refusal.as_ref(), settings::now()) {
+            match decide(&this_run, &earlier_runs, &liveness_by_run, refusal.as_ref(), system::now()) {
                 Turn::AskIfRunning(_)
                     if is_first_question && holds_any_lock(invocation, run, &this_run.stacks).await? =>
                 {
@@ -245,7 +245,7 @@ impl Line {
 /// Gives a deploy its position before it reads its assembly, so that a later deploy with less to read or publish cannot
 /// overtake it.
 pub(crate) async fn reserve_position(invocation: &Invocation, position: Position) -> Result<()> {
-    write_waiting_run(invocation, &WaitingRun::while_reading(position, settings::now()), Condition::Always)
+    write_waiting_run(invocation, &WaitingRun::while_reading(position, system::now()), Condition::Always)
         .await
 }
 
@@ -365,7 +365,7 @@ pub(crate) async fn lock_refusal(
     };
 
     let owner = lock_owner(run)?;
-    match lock::decide(Some(&current_lock), &owner, key, settings::now(), holder_liveness) {
+    match lock::decide(Some(&current_lock), &owner, key, system::now(), holder_liveness) {
         Decision::Refuse(error) if !is_soon_free(&error) => Ok(Some(error)),
         _ => Ok(None),
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cdkd_aws::clients::alarms;
 use cdkd_aws::edge::CaughtError;
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::result::StackSummary;
 use cdkd_core::run::steps::alarm_monitoring::{RollbackReport, error_of_run, seconds_until_poll};
@@ -45,7 +45,7 @@ pub(crate) async fn watch(
     invocation: &Invocation,
 ) -> Result<Watched> {
     let documents = invocation.runs.documents(&run);
-    let now = settings::now();
+    let now = system::now();
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let task = config.deploy()?;
 

@@ -3,7 +3,7 @@
 
 use cdkd_aws::store::stack::{lock_owner, take_lock, unlock_stack};
 use cdkd_aws::store::{Condition, Written};
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::result::{Outcome, StackSummary};
 use cdkd_core::run::{Run, StackRef};
@@ -52,7 +52,7 @@ async fn convert_records(invocation: &Invocation, root: &RecordKey) -> Result<()
     });
 
     for (mut record, key, etag) in Error::collect(converted)? {
-        record.touch(settings::now());
+        record.touch(system::now());
         let object_key = key.state(&settings.prefix);
         let condition = etag.map_or(Condition::Absent, Condition::Matches);
         let written =

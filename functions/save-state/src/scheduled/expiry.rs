@@ -8,7 +8,7 @@ use cdkd_aws::clients::topics::publish;
 use cdkd_aws::references::View;
 use cdkd_aws::store::Condition;
 use cdkd_aws::store::revisions::Fetched;
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::render::notice::Notice;
@@ -26,7 +26,7 @@ use crate::{all_of, each};
 pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
     let regions = View::new(invocation).all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
-    let now = settings::now();
+    let now = system::now();
 
     // These are the stacks that expire within a day, or have expired.
     let expiring_stacks = expiring_or_expired(&records, now);

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::log::{self, Log};
@@ -40,7 +40,7 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let catalog = invocation.catalog.list().await?;
     let recorded_or_locked: BTreeSet<&RecordKey> =
         catalog.records.iter().chain(&catalog.locks).map(|(key, _)| key).collect();
-    let obsolete = log.obsolete(|key| recorded_or_locked.contains(key), settings::now());
+    let obsolete = log.obsolete(|key| recorded_or_locked.contains(key), system::now());
     all_of(each(&obsolete.histories, |key| delete_history(invocation, key)).await)?;
 
     let summaries: BTreeSet<&str> = obsolete.log_object_keys.into_iter().collect();

@@ -21,12 +21,12 @@ use cdkd_core::timestamp::Timestamp;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::Semaphore;
 
-use crate::Aws;
 use crate::clients::executions::region_of;
-use crate::settings::{self, Settings, time_left};
+use crate::settings::{Settings, time_left};
 use crate::store::Listed;
 use crate::store::state::StateBucket;
 use crate::tasks::try_concurrently;
+use crate::{Aws, system};
 
 /// How many documents are read at the same time.
 const READS_AT_ONCE: usize = 128;
@@ -81,7 +81,7 @@ impl GarbageStore {
     pub async fn unmark_needed_assets(&self, region: &Region, assets: &[String]) -> Result<PublishAgain> {
         let mut publish_again = PublishAgain::default();
         self.change_marks(region, |marks| {
-            publish_again = marks.unmark_needed(assets.iter().map(String::as_str), settings::now());
+            publish_again = marks.unmark_needed(assets.iter().map(String::as_str), system::now());
         })
         .await?;
         Ok(publish_again)
@@ -219,7 +219,7 @@ impl GarbageStore {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, object_key).await? else {
             return Ok(LockHolder::Gone);
         };
-        let run = lock_holder_needing_assets(&Lock::parse(&object.body, key)?, key, settings::now())?;
+        let run = lock_holder_needing_assets(&Lock::parse(&object.body, key)?, key, system::now())?;
         Ok(run.map_or(LockHolder::Irrelevant, LockHolder::Run))
     }
 

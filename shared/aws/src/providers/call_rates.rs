@@ -12,7 +12,7 @@ use cdkd_core::schedule::CallRate;
 use cdkd_core::timestamp::Timestamp;
 use tokio::sync::Mutex;
 
-use crate::{settings, system};
+use crate::system;
 
 /// The rates of calls, by the service that receives them.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl CallRates {
         let turn = async {
             let _head = queue.head.lock().await;
             loop {
-                let wait = queue.rate.borrow_mut().take_turn(settings::now());
+                let wait = queue.rate.borrow_mut().take_turn(system::now());
                 let Some(wait) = wait else { break };
                 system::sleep(wait).await;
             }
@@ -62,6 +62,6 @@ impl CallRates {
 
     /// Notes whether a service has throttled a call that was made at the time `sent`.
     pub fn record_response(&self, service: &str, sent: Timestamp, throttled: bool) {
-        self.queue(service).rate.borrow_mut().record_response(sent, settings::now(), throttled);
+        self.queue(service).rate.borrow_mut().record_response(sent, system::now(), throttled);
     }
 }

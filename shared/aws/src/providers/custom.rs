@@ -33,10 +33,9 @@ use crate::clients::failure::Failure;
 use crate::providers::cloud_control::refused;
 use crate::secrets::SecretReader;
 use crate::secrets::plaintext::{Plaintext, wipe};
-use crate::settings;
 use crate::store::buckets::Bucket;
 use crate::store::stack::Run;
-use crate::{Invocation, clients};
+use crate::{Invocation, clients, system};
 
 /// The prefix of all responses in the runs bucket.
 const RESPONSES_PREFIX: &str = "answers/";
@@ -84,7 +83,7 @@ impl Ticket {
 
     /// Returns the progress of a call whose handler has not responded. The call has failed if the deadline has passed.
     fn progress_without_response(&self) -> Progress {
-        let status = custom::status_without_response(self.deadline, settings::now());
+        let status = custom::status_without_response(self.deadline, system::now());
         let identifier = if status == Status::InProgress { None } else { self.placeholder_id() };
         Progress { identifier, ..self.progress(status) }
     }
@@ -163,7 +162,7 @@ impl<'i> Handlers<'i> {
         };
 
         // A run that has died may have stored the intent days ago. So the timeout counts from now, not from the intent.
-        let deadline = settings::now() + timeout;
+        let deadline = system::now() + timeout;
         let ticket = Ticket { operation: intent.operation, deadline, key };
 
         // If the handler has answered an earlier try, it is not invoked a second time.

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::refused;
 use crate::providers::service_apis::ServiceApis;
-use crate::settings;
+use crate::system;
 
 /// The prefix of the request tokens of these deletes: `delete|{start time}|{type}|{snapshot id}|{identifier}`. Unlike
 /// Cloud Control, a service returns no request token. So cdkd makes a token with all that `poll_delete` needs.
@@ -105,7 +105,7 @@ impl ServiceApis {
             State::Done => self.finish_delete(region, type_name, identifier, &doing).await?,
             // A database may still be `available` for a while after RDS has accepted the delete. So a status that shows
             // no delete is a failure only after the timeout.
-            State::Other(state) if settings::now().since(began) > DELETE_START_TIMEOUT => failed(format!(
+            State::Other(state) if system::now().since(began) > DELETE_START_TIMEOUT => failed(format!(
                 "AWS accepted the delete request, but the resource was not deleted; its status is \
                  `{state}`. Look at the resource in the AWS console to find out why"
             )),
@@ -153,7 +153,7 @@ fn failed(message: String) -> Status {
 
 /// Returns the progress of a running delete. `snapshot_id` is the id that EC2 gave the snapshot, or empty.
 fn in_progress(type_name: &ResourceType, snapshot_id: &str, identifier: &PhysicalId) -> Progress {
-    let now = settings::now();
+    let now = system::now();
     Progress {
         request_token: format!("{TOKEN_PREFIX}{}|{type_name}|{snapshot_id}|{identifier}", now.as_millis()),
         status: Status::InProgress,

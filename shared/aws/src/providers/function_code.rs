@@ -12,7 +12,7 @@ use cdkd_http::{self as http, Request};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::{Aws, clients, settings};
+use crate::{Aws, clients, system};
 
 /// How many bytes of an asset are in memory at a time. Many assets are read at once.
 const CHUNK_BYTES: u64 = 4 << 20;
@@ -60,7 +60,7 @@ impl FunctionCode<'_> {
     pub async fn hash_asset(&self, bucket: &str, key: &str, until: Timestamp) -> Result<AssetHash> {
         let mut hash = Sha256::new();
         let mut offset = 0;
-        while settings::now() < until {
+        while system::now() < until {
             let Some(bytes) = self.aws.store.range(bucket, key, offset, CHUNK_BYTES).await? else {
                 return Ok(AssetHash::Missing);
             };

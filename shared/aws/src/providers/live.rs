@@ -65,7 +65,7 @@ impl LiveResources<'_> {
         let mut retries = 0;
         loop {
             rates.wait_for_turn(region, invocation.time_left(Duration::ZERO)).await;
-            let sent = settings::now();
+            let sent = system::now();
             let response = self.read(&resource.type_name, &resource.identifier, schedule).await;
             let throttled = response.as_ref().is_err_and(|refused| refused.throttled);
             rates.record_response(region, sent, throttled);

@@ -38,7 +38,7 @@ use crate::clients::failure::Failure;
 use crate::providers::api_gateway;
 use crate::providers::cloud_control::refused;
 use crate::providers::shared_reads::SharedReads;
-use crate::{clients, settings, system};
+use crate::{clients, system};
 
 /// How long to wait until a service knows a resource that it has just created.
 const WAIT_FOR_NEW_RESOURCE: Duration = Duration::from_secs(1);
@@ -160,7 +160,7 @@ impl ServiceApis {
 
             self.send_for_task(task, request).await
         };
-        call_service(task, choose_next, send_one, settings::now).await
+        call_service(task, choose_next, send_one, system::now).await
     }
 
     /// Sends one request of a task.

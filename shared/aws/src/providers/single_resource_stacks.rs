@@ -117,7 +117,7 @@ impl SingleResourceStacks<'_> {
                 status: Status::InProgress,
                 identifier: None,
                 model: None,
-                retry_after: Some(settings::now() + NEXT_POLL),
+                retry_after: Some(system::now() + NEXT_POLL),
             }),
             // Only cdkd changes these stacks. So if one is busy, an earlier try of this call has begun the same
             // operation.
@@ -238,7 +238,7 @@ impl SingleResourceStacks<'_> {
             request_token: StackCall { stack: stack_id, ..call }.to_string(),
             identifier: (has_ended && has_resource).then_some(name.into()),
             model: Some(self.attributes(&type_name.into(), &description).await?),
-            retry_after: Some(settings::now() + NEXT_POLL),
+            retry_after: Some(system::now() + NEXT_POLL),
             status,
         })
     }

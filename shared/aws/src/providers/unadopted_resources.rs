@@ -30,7 +30,7 @@ use super::single_resource_stacks::{NEXT_POLL, SingleResourceStacks, outputs};
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
-use crate::{settings, system};
+use crate::system;
 
 /// The prefix of the request tokens of this provider. `remains` stands for a resource that remains in CloudFormation.
 const REQUEST_TOKEN_PREFIX: &str = "remains|";
@@ -108,7 +108,7 @@ impl<'a> Call<'a> {
         Progress {
             request_token: self.to_string(),
             identifier: (status == Status::Success).then(|| self.address.to_string().into()),
-            retry_after: Some(settings::now() + NEXT_POLL),
+            retry_after: Some(system::now() + NEXT_POLL),
             status,
             model,
         }

@@ -13,11 +13,11 @@ use cdkd_core::references::extract::{self, RecordReferences};
 use cdkd_core::references::index::{self, Index};
 use cdkd_core::state::Record;
 
-use crate::Aws;
-use crate::settings::{self, Settings};
+use crate::settings::Settings;
 use crate::store::catalog::{CatalogStore, DeletedRecords, RegionReferences};
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Written};
+use crate::{Aws, system};
 
 /// Builds an index from the extracts of a region's records. Fails if a record is unreadable, because the index would
 /// lack its exports.
@@ -56,7 +56,7 @@ impl IndexStore {
     /// both cases, the caller goes on to correct the entries that it has found to be wrong.
     pub(super) async fn create_if_absent(&self, mut index: Index) -> bool {
         let object_key = index::object_key(&self.settings.prefix, index.region());
-        index.touch(settings::now());
+        index.touch(system::now());
         let store = &self.aws.store;
         let bucket = &self.settings.state_bucket;
         matches!(
@@ -104,7 +104,7 @@ impl IndexStore {
                 if is_unchanged {
                     return Ok(None);
                 }
-                index.touch(settings::now());
+                index.touch(system::now());
                 Ok(Some(index.to_bytes()))
             })
             .await

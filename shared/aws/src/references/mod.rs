@@ -53,7 +53,7 @@ use crate::store::catalog::{RegionReferences, StackCatalog};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
-use crate::{Invocation, settings, system};
+use crate::{Invocation, system};
 
 /// Carries out the reads of other stacks that the [handshake](cdkd_core::protocol::handshake) asks for.
 ///
@@ -762,7 +762,7 @@ impl<'a> View<'a> {
     /// holds the lock of any stack but the producer, because it may be about to record an import that the scan would
     /// miss.
     async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
-        scan::check_locks(producer, self.locks().await?, settings::now())?;
+        scan::check_locks(producer, self.locks().await?, system::now())?;
         let (mut extracts_by_region, deleted_record_extracts) =
             futures::try_join!(self.all_extracts(), self.extracts_of_deleted_records(&producer.region))?;
         extracts_by_region.push(deleted_record_extracts);

@@ -17,8 +17,8 @@ use cdkd_core::{Code, Error, Result};
 
 use crate::clients::failure::Failure;
 use crate::clients::{self, executions};
-use crate::settings::{self, Settings};
-use crate::{Aws, Invocation};
+use crate::settings::Settings;
+use crate::{Aws, Invocation, system};
 
 /// How long the credentials of a role are valid, in seconds. AWS allows no shorter time.
 const CREDENTIALS_LIFETIME_SECONDS: i32 = 900;
@@ -78,7 +78,7 @@ impl Invocation {
     async fn assume_unless_cached(&self, role: &RoleArn) -> Result<AssumedRole> {
         let cached = self.aws.roles.borrow().get(role).cloned();
         if let Some(cached) = cached
-            && cached.usable_until > settings::now()
+            && cached.usable_until > system::now()
         {
             return Ok(cached);
         }
@@ -88,7 +88,7 @@ impl Invocation {
     }
 
     async fn assume(&self, role: &RoleArn) -> Result<AssumedRole> {
-        let asked_at = settings::now();
+        let asked_at = system::now();
         let client = aws_sdk_sts::Client::new(&clients::retrying(&self.aws.config, &self.settings.region));
         let response = client
             .assume_role()

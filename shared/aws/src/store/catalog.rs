@@ -290,7 +290,7 @@ impl CatalogStore {
                 let has_changed = update_cache(&mut references, read_records, deleted);
 
                 let body = if has_changed || is_unparsable {
-                    Some(references.to_bytes(region, settings::now()))
+                    Some(references.to_bytes(region, system::now()))
                 } else {
                     None
                 };
@@ -316,7 +316,7 @@ impl CatalogStore {
             .extracts
             .iter()
             .filter_map(|(key, etag, extract)| Some((key, etag.as_deref()?, extract.as_ref().ok()?)));
-        let body = extract::to_document_bytes(region, settings::now(), cacheable_extracts);
+        let body = extract::to_document_bytes(region, system::now(), cacheable_extracts);
         let _ = self.state.replace_derived(&object_key, body, extracts.cache_etag.as_deref()).await;
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::store::Object;
 use crate::store::protocol::{LockAndJournal, drive};
 use crate::tasks::{UNLIMITED, try_concurrently};
-use crate::{Invocation, settings, system};
+use crate::{Invocation, system};
 
 /// If an object of the journal had more entries than this, the next one waits for `BATCH_DELAY`, so that it has many too.
 const LARGE_BATCH: usize = 4;
@@ -231,7 +231,7 @@ impl Writer {
                 return Err(error);
             }
 
-            let now = settings::now();
+            let now = system::now();
             let is_renewal_due = now >= self.lease.renewal_due(self.fence_end.get());
             // The write of another caller may have stored these entries while this one waited for the lock.
             let are_own_entries_stored = self.stored_entry_count.get() >= own_entries_end;
@@ -281,7 +281,7 @@ impl Writer {
 
     /// Renews the fence if that is due.
     pub(super) async fn renew_if_due(&self) -> Result<()> {
-        if settings::now() < self.lease.renewal_due(self.fence_end.get()) {
+        if system::now() < self.lease.renewal_due(self.fence_end.get()) {
             return Ok(());
         }
         self.write_queued(Vec::new()).await
@@ -295,7 +295,7 @@ impl Writer {
     pub(super) async fn renew_after_idling(&self) -> Result<()> {
         let fence_end = self.fence_end.get();
         self.renew_if_due().await?;
-        if settings::now() < fence_end {
+        if system::now() < fence_end {
             return Ok(());
         }
         let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
@@ -306,7 +306,7 @@ impl Writer {
     /// session runs it alongside its work, and drops it when the work is done.
     pub(super) async fn keep_lease(&self) -> Error {
         loop {
-            let now = settings::now();
+            let now = system::now();
             let fence_end = self.fence_end.get();
             let pause = self.lease.renewal_due(fence_end).since(now);
             if now >= fence_end {
@@ -340,5 +340,5 @@ impl Writer {
 
 /// Awaits `work` until `time`. Returns `None` if it has not finished by then.
 pub(super) async fn await_until<T>(time: Timestamp, work: impl Future<Output = T>) -> Option<T> {
-    system::timeout(time.since(settings::now()), work).await.ok()
+    system::timeout(time.since(system::now()), work).await.ok()
 }

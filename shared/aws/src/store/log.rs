@@ -11,9 +11,9 @@ use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::rollback::attempts::LogReader;
 use cdkd_core::{Code, Error, Result, format};
 
-use crate::settings;
 use crate::store::Condition;
 use crate::store::state::StateBucket;
+use crate::system;
 
 impl StateBucket {
     /// Returns the log of deploys, with the histories of all stacks. Both are known from the object keys of one
@@ -45,14 +45,14 @@ impl StateBucket {
 
     /// Writes the marker that says that all stacks of a run are deployed and have published their outputs.
     pub async fn log_completion(&self, run: &str) -> Result<()> {
-        let object_key = log::completion_marker(&self.settings.prefix, run, settings::now());
+        let object_key = log::completion_marker(&self.settings.prefix, run, system::now());
         self.write_log_object(&object_key, b"{}".to_vec()).await
     }
 
     /// Writes the summary of a deploy that has found nothing to change, so that a later rollback does not go back past
     /// this version of the app.
     pub async fn log_confirmation(&self, run: &str, summary: &DeploySummary) -> Result<()> {
-        let object_key = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), settings::now());
+        let object_key = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), system::now());
         self.write_log_object(&object_key, format::write(summary)).await
     }
 

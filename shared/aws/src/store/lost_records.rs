@@ -30,11 +30,11 @@ use cdkd_core::state::tree::NESTED;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
-use crate::settings;
 use crate::store::catalog::StackCatalog;
 use crate::store::records::{Loaded, RecordTree};
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Written};
+use crate::system;
 use crate::tasks::{UNLIMITED, try_concurrently};
 
 /// How many of the earlier versions of a record are read. The lifecycle rule of the bucket keeps as many.
@@ -192,7 +192,7 @@ impl<'a> LostRecords<'a> {
         let object_key = lost.key.state(&self.state.settings.prefix);
 
         let mut record = restored_record.record.clone();
-        record.touch(settings::now());
+        record.touch(system::now());
         let condition = match &lost.current {
             Some(current) => Condition::Matches(&current.etag),
             None => Condition::Absent,

@@ -18,8 +18,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{Listed, NONCE, Store, object_error};
 use crate::clients::failure::{Failure, Refusal};
-use crate::settings;
 use crate::system::from_sdk;
+use crate::{settings, system};
 
 /// An object that is written in parts. It has to be [completed](Parts::complete) or
 /// [given up](Parts::give_up).
@@ -177,7 +177,7 @@ impl Store {
             .await;
         let Ok(listing) = listing else { return };
 
-        let now = settings::now();
+        let now = system::now();
         for upload in listing.uploads.unwrap_or_default() {
             let began = upload.initiated.and_then(from_sdk).unwrap_or(now);
             let (Some(upload_key), Some(upload_id)) = (upload.key, upload.upload_id) else { continue };

@@ -13,7 +13,7 @@ use cdkd_core::{Code, Error, Result};
 use crate::store::journal::read_journal;
 use crate::store::{Condition, Written};
 use crate::tasks::concurrently;
-use crate::{Invocation, settings, system};
+use crate::{Invocation, system};
 
 /// How many effects are carried out at the same time.
 const CONCURRENT_EFFECTS: usize = 16;
@@ -25,12 +25,12 @@ pub trait EffectHandler {
 
 /// Runs a machine to its end, and returns its result.
 pub async fn drive<M: Machine>(handler: &dyn EffectHandler, machine: M) -> Result<M::Output> {
-    let mut next = machine.step(settings::now(), Vec::new());
+    let mut next = machine.step(system::now(), Vec::new());
     loop {
         match next {
             Next::Go(machine, effects) => {
                 let replies = carry_out_all(handler, effects).await;
-                next = machine.step(settings::now(), replies);
+                next = machine.step(system::now(), replies);
             }
             Next::End(output) => return output,
         }
@@ -93,7 +93,7 @@ impl EffectHandler for LockAndJournal<'_> {
                 }
                 Effect::RemoveJournal => self.delete_all_versions(&self.journal_folder()).await,
                 Effect::Wait { until } => {
-                    system::sleep(until.since(settings::now())).await;
+                    system::sleep(until.since(system::now())).await;
                     Ok(Reply::Done)
                 }
                 other => Err(unknown(&other)),

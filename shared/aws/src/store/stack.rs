@@ -241,7 +241,7 @@ impl Session {
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
         let taken = take_lock(invocation, key, &lock_owner(run)?).await?;
-        let id_if_new = new_stack_id(&invocation.settings.account, key, settings::random()?);
+        let id_if_new = new_stack_id(&invocation.settings.account, key, system::random()?);
         // Taking over only enters the stack, with no work of its own. `work` follows below, as the last step.
         let entered = Self::take_over(invocation, run, key, &taken, &id_if_new, async |_, _| Ok(())).await;
         if let Err(error) = entered {
@@ -268,10 +268,10 @@ impl Session {
         key: &RecordKey,
         work: impl AsyncFn(&Self) -> Result<T>,
     ) -> Result<T> {
-        let wait_until = settings::now() + LOCK_TIMEOUT;
+        let wait_until = system::now() + LOCK_TIMEOUT;
         loop {
             match Box::pin(Self::with_own_lock(invocation, run, key, &work)).await {
-                Err(error) if error.code() == Code::StackLocked && settings::now() < wait_until => {
+                Err(error) if error.code() == Code::StackLocked && system::now() < wait_until => {
                     system::sleep(settings::jitter(Duration::from_secs(1))).await;
                 }
                 other => return other,

@@ -16,7 +16,7 @@ use cdkd_core::{Code, Error, Result};
 
 use crate::store::records::{Loaded, RecordTree};
 use crate::store::{Condition, Store, Written};
-use crate::{Invocation, settings};
+use crate::{Invocation, system};
 
 /// The `ETag`s under which a record is stored in S3.
 #[derive(Clone, Debug, Default)]
@@ -205,7 +205,7 @@ impl StackRecordStore {
         let key = self.key_of(path);
         // A record of format version 1 may not name its region yet.
         record.add_missing_region(&key);
-        record.touch(settings::now());
+        record.touch(system::now());
         let settings = &self.invocation.settings;
         let store = &self.invocation.aws.store;
 

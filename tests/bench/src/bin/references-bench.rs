@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use cdkd_aws::edge::StartupError;
 use cdkd_aws::references::View;
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_bench::records::{self, AT_ONCE, OUTPUTS, PRODUCERS, REGION, export, key, producer_of};
 use cdkd_bench::{resident, told};
 use cdkd_core::name::{ExportName, RecordKey};
@@ -53,7 +53,7 @@ impl Bench {
         match step {
             "write" => records::put(&self.invocation, 0..self.count, "first", |_, _| {}).await,
             "change" => {
-                let stamp = settings::now().as_millis().to_string();
+                let stamp = system::now().as_millis().to_string();
                 // An export changes too, so that the next batch of events has to write the index.
                 let change = |number, record: &mut Value| record["outputs"][export(number, 0)] = json!(stamp);
                 records::put(&self.invocation, 0..CHANGED.min(self.count), &stamp, change).await

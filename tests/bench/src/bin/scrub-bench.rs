@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use cdkd_aws::edge::StartupError;
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_bench::records::{self, AT_ONCE, REGION};
 use cdkd_bench::{resident, told};
 use cdkd_core::scrub::clean;
@@ -33,8 +33,7 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
         match step {
             "write" => records::put(&invocation, 0..count, "first", refer).await?,
             "change" => {
-                records::put(&invocation, 0..CHANGED, &settings::now().as_millis().to_string(), refer)
-                    .await?;
+                records::put(&invocation, 0..CHANGED, &system::now().as_millis().to_string(), refer).await?;
             }
             "forget" => forget(&invocation).await?,
             "bare" => read_and_parse(&invocation).await?,

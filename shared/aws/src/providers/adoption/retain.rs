@@ -31,7 +31,7 @@ use super::{
     read_policy, read_template, status, updated_at,
 };
 use crate::references::cloudformation::CloudFormation;
-use crate::settings;
+use crate::system;
 
 /// The state of this step within one invocation.
 pub struct Retention<'r> {
@@ -204,7 +204,7 @@ impl<'r> Retention<'r> {
 
         // The probes write to a temporary secret. The name of a deleted secret is not free at once, so each try uses a new name.
         let secret_name =
-            attribute_store::new_store_name(&format!("{stack_id} {}", settings::now().as_millis()));
+            attribute_store::new_store_name(&format!("{stack_id} {}", system::now().as_millis()));
         // CloudFormation may refuse the template. The stack then lacks the probes, as it does after a failed update.
         // So the refusal is ignored: the next call of `next_probes` tries the probes again or gives them up.
         update.begin(&probes::with_probes(template, &batch, &secret_name)).await?;

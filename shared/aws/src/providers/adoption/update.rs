@@ -27,7 +27,7 @@ use super::{
 };
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::CloudFormation;
-use crate::settings;
+use crate::system;
 use crate::tasks::try_concurrently;
 
 /// An update of one stack.
@@ -245,7 +245,7 @@ impl Update<'_> {
 
     /// Creates a change set for `template`, waits for it, and returns whether it would change a resource.
     async fn preview(&self, template: &Value) -> Result<Preview> {
-        let name = format!("cdkd-adopt-{}", settings::now().as_millis());
+        let name = format!("cdkd-adopt-{}", system::now().as_millis());
         let source = self.template_source(template).await?;
         let created = self
             .driver()
