@@ -18,7 +18,7 @@ use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::Run;
 use cdkd_core::run::selection::InheritedParameters;
-use cdkd_core::template::{BoundParameters, Lookups, Reads};
+use cdkd_core::template::{BoundParameters, Lookups, TemplateReads};
 use cdkd_core::{Error, Result};
 
 /// How many stacks, and how many templates of each, are expanded at once. CloudFormation allows an account only a few
@@ -163,7 +163,7 @@ async fn expand_stack(
         .await?;
     let mut expanded = Expanded::default();
     // `reads` names the exports and outputs that the `TemplateURL`s use, and `imported` has their values.
-    let mut reads = Reads::default();
+    let mut reads = TemplateReads::default();
     let mut imported = Imported::default();
     let mut included_files = BTreeMap::new();
     loop {
@@ -256,7 +256,7 @@ async fn read_imports_of_template_urls(
     run: &Run,
     input: &DeployInput,
     key: &RecordKey,
-    reads: &Reads,
+    reads: &TemplateReads,
 ) -> Result<Imported> {
     let view = View::before_task(invocation, run, &input.options);
     // No stack is planned yet, so all values are those from before this run.

@@ -217,7 +217,7 @@ impl<'a> View<'a> {
     pub async fn import(
         &self,
         own: &RecordKey,
-        reads: &template::Reads,
+        reads: &template::TemplateReads,
         planned_stacks: &PlannedStacks,
         dropped: &DroppedExports,
     ) -> Result<Imported> {
@@ -252,7 +252,7 @@ impl<'a> View<'a> {
     async fn read_outputs(
         &self,
         own: &RecordKey,
-        reads: &template::Reads,
+        reads: &template::TemplateReads,
         planned_stacks: &PlannedStacks,
         imported: &mut Imported,
     ) -> Result<()> {

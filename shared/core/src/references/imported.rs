@@ -158,7 +158,7 @@ impl Imported {
     /// Returns the imports and reads to store in the record of one stack or nested stack. `self` may have the values
     /// for a root stack and all its nested stacks, and `template_reads` says which of these values the one template
     /// uses. Reads of outputs in accounts other than `account` are not recorded (requirement G7).
-    pub fn reads_to_record(&self, template_reads: &template::Reads, account: &str) -> RecordedReads {
+    pub fn reads_to_record(&self, template_reads: &template::TemplateReads, account: &str) -> RecordedReads {
         let mut reads = RecordedReads::default();
         self.add_used_imports(&mut reads, template_reads);
 
@@ -178,7 +178,7 @@ impl Imported {
     }
 
     /// Adds to `reads` the imports that a template uses.
-    fn add_used_imports(&self, reads: &mut RecordedReads, template_reads: &template::Reads) {
+    fn add_used_imports(&self, reads: &mut RecordedReads, template_reads: &template::TemplateReads) {
         for (name, found) in &self.exports {
             if template_reads.exports.contains_key(name) {
                 reads.imports.insert(found.import(name));
@@ -260,7 +260,7 @@ impl Imported {
 /// because the template does not use it, or the output is in another account.
 fn entry_to_record(
     output: &OutputRead,
-    template_reads: &template::Reads,
+    template_reads: &template::TemplateReads,
     account: &str,
 ) -> Option<crate::state::OutputRead> {
     if !template_reads.outputs.contains_key(output) || output.other_account(account).is_some() {
@@ -505,7 +505,8 @@ mod tests {
             etags: [(key("P"), "e".to_owned())].into(),
             ..Imported::default()
         };
-        let reads = template::Reads { exports: [("X".into(), Vec::new())].into(), ..Default::default() };
+        let reads =
+            template::TemplateReads { exports: [("X".into(), Vec::new())].into(), ..Default::default() };
         let of = imported.reads_to_record(&reads, "123456789012");
         assert_eq!(of.imports.iter().map(|import| import.export_name.as_str()).collect::<Vec<_>>(), ["X"]);
         let [source] = &imported.producers_to_recheck()[..] else { panic!("one producer") };

@@ -60,7 +60,7 @@ const DESCRIPTIVE_FIELDS: [&str; 5] =
 /// record.
 pub fn parse_for_discovery(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
     #[derive(Deserialize)]
-    struct Reads {
+    struct StoredReads {
         #[serde(default)]
         imports: Value,
         #[serde(default, rename = "outputReads")]
@@ -71,7 +71,7 @@ pub fn parse_for_discovery(body: &[u8]) -> serde_json::Result<Map<String, Value>
     {
         return serde_json::from_slice(body);
     }
-    let Reads { imports, output_reads } = serde_json::from_slice(body)?;
+    let StoredReads { imports, output_reads } = serde_json::from_slice(body)?;
     Ok([("imports".to_owned(), imports), ("outputReads".to_owned(), output_reads)].into_iter().collect())
 }
 

@@ -38,7 +38,7 @@ pub use analysis::check::check;
 pub use analysis::graph::dependencies;
 pub use analysis::links::{Links, links};
 pub(crate) use analysis::reads::NoImports;
-pub use analysis::reads::{ChangeLikelihood, Imports, OutputRead, Reads, reads};
+pub use analysis::reads::{ChangeLikelihood, Imports, OutputRead, TemplateReads, reads};
 pub use evaluate::{evaluate, properties};
 use indexmap::IndexMap;
 pub use lookups::{Lookup, LookupResult, LookupResults, Lookups};

@@ -9,8 +9,8 @@ use serde_json::json;
 use super::analysis::check::UnknownResources;
 use super::analysis::reads::UnknownImports;
 use super::{
-    BoundParameters, Imports, Lookups, PseudoParameters, Reads, Resource, Scope, Template, conditions,
-    evaluate, reads,
+    BoundParameters, Imports, Lookups, PseudoParameters, Resource, Scope, Template, TemplateReads,
+    conditions, evaluate, reads,
 };
 use crate::error::Result;
 use crate::name::LogicalId;
@@ -67,8 +67,10 @@ impl<'a> Parent<'a> {
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
-    pub(crate) fn reads_of_url(&self, logical_id: &LogicalId) -> Result<Reads> {
-        let Some(resource) = self.template.resources.get(logical_id) else { return Ok(Reads::default()) };
+    pub(crate) fn reads_of_url(&self, logical_id: &LogicalId) -> Result<TemplateReads> {
+        let Some(resource) = self.template.resources.get(logical_id) else {
+            return Ok(TemplateReads::default());
+        };
 
         // `reads` searches a whole template, so it gets one that has nothing but the URL.
         let resource_with_only_url = Resource {

@@ -25,7 +25,7 @@ use serde_json::{Map, Value};
 
 use self::exports::{Export, StackImports};
 use super::analysis::check::{UnknownResources, unknown_until_created};
-use super::analysis::reads::{Reads, UnknownImports, reads};
+use super::analysis::reads::{TemplateReads, UnknownImports, reads};
 use super::{
     BoundParameters, Imports, Lookups, OutputValue, ParameterSources, PseudoParameters, Resource, Resources,
     Scope, Template, bind, check, conditions, dependencies, evaluate, is_condition_met, outputs, properties,
@@ -488,7 +488,7 @@ impl<'t> StackTree<'t> {
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
-    pub fn reads(&self, path: &StackPath, sources: ValueSources<'_>) -> Result<Reads> {
+    pub fn reads(&self, path: &StackPath, sources: ValueSources<'_>) -> Result<TemplateReads> {
         let stack = self.stack(path)?;
         let bound = self.parameters(path, ValueSources::before(sources.imports))?;
         let mut reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;

@@ -17,7 +17,7 @@ use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::references::{extract, index};
-use cdkd_core::template::Reads;
+use cdkd_core::template::TemplateReads;
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
@@ -89,7 +89,7 @@ impl Bench {
         let own = RecordKey::parse("Consumer", REGION).map_err(|error| told(&error))?;
         let names = (0..PRODUCERS).flat_map(|number| (0..OUTPUTS).map(move |output| export(number, output)));
         let exports: IndexMap<ExportName, Vec<_>> = names.map(|name| (name.into(), Vec::new())).collect();
-        let reads = Reads { exports, ..Reads::default() };
+        let reads = TemplateReads { exports, ..TemplateReads::default() };
         let view = View::new(&self.invocation);
         let imported = view.import(&own, &reads, &PlannedStacks::default(), &DroppedExports::default()).await;
         let imported = imported.map_err(|error| told(&error))?;

@@ -30,7 +30,7 @@ use cdkd_core::stack_plan::{self, Exposure, Operation, Phase, Plan, Step};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
 use cdkd_core::state::{Change, Deploy, Provenance, Record, ResourceState, RetiredExports};
-use cdkd_core::template::Reads;
+use cdkd_core::template::TemplateReads;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::{Node, Piece, Reason, Text};
 use cdkd_core::{Code, Error, Result};
@@ -335,9 +335,9 @@ impl Run {
         let named = template.export.map(|name| (name, BTreeSet::from([&logical_id]))).into_iter();
         let references = listing.references(&named.collect()).within(&template.path());
         let user = TemplateLocation::default().at(template.parameter_id().logical_id());
-        let reads = Reads {
+        let reads = TemplateReads {
             exports: imported.exports.keys().map(|name| (name.clone(), vec![user.clone()])).collect(),
-            ..Reads::default()
+            ..TemplateReads::default()
         };
         let reads = imported.reads_to_record(&reads, "123456789012");
         let mut paths: BTreeSet<&StackPath> = records.all_records().map(|(path, _)| path).collect();

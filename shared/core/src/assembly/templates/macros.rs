@@ -34,8 +34,8 @@ use crate::template::macros::{self, Expansion};
 use crate::template::parent::Parent;
 use crate::template::syntax::yaml;
 use crate::template::{
-    BoundParameters, Imports, Lookups, ParameterOrigin, ParameterSources, PseudoParameters, Reads, Template,
-    parse_document, partial,
+    BoundParameters, Imports, Lookups, ParameterOrigin, ParameterSources, PseudoParameters, Template,
+    TemplateReads, parse_document, partial,
 };
 
 /// What can be done next to complete the templates of a stack. Each pair has the path of its stack.
@@ -52,7 +52,7 @@ pub struct MissingTemplates {
     pub with_files_included: Vec<(StackPath, Vec<u8>)>,
     /// The exports and outputs of other stacks that a `TemplateURL` uses. The caller looks them up. The next round gets
     /// their names in `KnownValues::reads`, and their values in `KnownValues::imports`.
-    pub reads: Reads,
+    pub reads: TemplateReads,
 }
 
 /// The values with which the templates of a stack are completed.
@@ -63,7 +63,7 @@ pub struct KnownValues<'a> {
     /// The values that have been looked up in AWS, such as SSM parameters.
     pub lookups: &'a Lookups,
     /// The exports and outputs of other stacks that have been looked up so far.
-    pub reads: &'a Reads,
+    pub reads: &'a TemplateReads,
     /// The values of the exports and outputs that `reads` names.
     pub imports: &'a dyn Imports,
     /// The files for `AWS::Include` that have been read from S3 so far, by their URIs.

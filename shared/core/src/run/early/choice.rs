@@ -22,7 +22,7 @@ use crate::run::plan::{Deployment, PreparedStack, RunPlan};
 use crate::run::{Action, id_in_run};
 use crate::stack_plan::{Operation, Step};
 use crate::template::macros::Expansion;
-use crate::template::{DeletionPolicy, Reads, Template};
+use crate::template::{DeletionPolicy, Template, TemplateReads};
 
 /// The changing stacks on which a stack depends, directly or indirectly.
 #[derive(Default)]
@@ -290,7 +290,7 @@ impl UpstreamValueUse<'_> {
 /// Returns the imports and output reads whose values come from the `upstream_stacks`.
 fn uses_of_upstream_values<'r>(
     deployment: &Deployment,
-    reads: &'r Reads,
+    reads: &'r TemplateReads,
     upstream_stacks: &BTreeSet<RecordKey>,
 ) -> Vec<UpstreamValueUse<'r>> {
     let imports = &deployment.planned.plan.imports;

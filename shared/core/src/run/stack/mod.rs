@@ -39,7 +39,7 @@ use crate::stack_plan;
 use crate::stack_plan::restored_response::RestoredResponses;
 use crate::state::tree::NESTED;
 use crate::state::{ProxySettings, Record};
-use crate::template::{Reads, StackTree, Template, ValueSources};
+use crate::template::{StackTree, Template, TemplateReads, ValueSources};
 use crate::timestamp::Timestamp;
 
 /// The state records of a stack and of its nested stacks, as the next steps of the run will find them.
@@ -116,7 +116,7 @@ pub struct UnplannedStack {
     seed: String,
     /// What each template reads from other stacks, by its path. It is empty until the caller stores the result of
     /// [`UnplannedStack::check`] here. In contrast, `reads` returns the sum for the whole tree.
-    pub own_reads: IndexMap<StackPath, Reads>,
+    pub own_reads: IndexMap<StackPath, TemplateReads>,
     /// Whether the run may change the value of an export that stacks outside of it import.
     pub on_export_change: OnExportChange,
     /// What CloudFormation has created, if the run takes the stack over.
@@ -251,7 +251,7 @@ impl UnplannedStack {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::check`].
-    pub fn check(&self) -> Result<IndexMap<StackPath, Reads>> {
+    pub fn check(&self) -> Result<IndexMap<StackPath, TemplateReads>> {
         let tree = self.tree()?;
         tree.check(ValueSources::nothing())?;
 
@@ -263,8 +263,8 @@ impl UnplannedStack {
     }
 
     /// Returns what the stack and its nested stacks read from others.
-    pub fn reads(&self) -> Reads {
-        let mut reads_of_tree = Reads::default();
+    pub fn reads(&self) -> TemplateReads {
+        let mut reads_of_tree = TemplateReads::default();
         for reads in self.own_reads.values() {
             reads_of_tree.extend(reads.clone());
         }

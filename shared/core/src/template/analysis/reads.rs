@@ -119,13 +119,13 @@ fn unknown_string(reason: String) -> Node {
 /// Everything that the deploy of a template reads from other stacks, with the places in the template that
 /// read it. Resources come before outputs, both in template order.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Reads {
+pub struct TemplateReads {
     /// The exports by name. All of them are in the region of the stack.
     pub exports: IndexMap<ExportName, Vec<TemplateLocation>>,
     pub outputs: IndexMap<OutputRead, Vec<TemplateLocation>>,
 }
 
-impl Reads {
+impl TemplateReads {
     pub fn is_empty(&self) -> bool {
         self.exports.is_empty() && self.outputs.is_empty()
     }
@@ -170,10 +170,10 @@ pub fn reads(
     bound: &BoundParameters,
     conditions: &IndexMap<String, bool>,
     pseudo: &PseudoParameters,
-) -> Result<Reads> {
+) -> Result<TemplateReads> {
     let lookups = Lookups::default();
     let scope = Scope::before_deploy(template, bound, conditions, pseudo, &lookups);
-    let mut all_reads = Reads::default();
+    let mut all_reads = TemplateReads::default();
     let mut errors = Vec::new();
     for call in cross_stack_calls(template, conditions) {
         if let Some(target) = call.target(&scope, &mut errors) {
@@ -291,7 +291,7 @@ mod tests {
     use crate::template::testing::Stack;
     use serde_json::json;
 
-    fn read(stack: &Stack) -> Result<Reads> {
+    fn read(stack: &Stack) -> Result<TemplateReads> {
         reads(&stack.template, &stack.bound, &stack.conditions, &stack.pseudo)
     }
 
