@@ -2,7 +2,7 @@
 //! `assembly.json` (the configuration of the run and its stacks), `constructs.json` (the CDK construct paths, for
 //! messages), and the templates.
 
-use cdkd_aws::{Invocation, settings};
+use cdkd_aws::{Invocation, system};
 use cdkd_core::Result;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::assembly::{SelectedStack, Selection};
@@ -58,7 +58,7 @@ pub(crate) async fn write(
         input,
         allowed_roles,
         adopted: &adoption.stacks,
-        now: settings::now(),
+        now: system::now(),
     };
 
     let (stack_configs, templates_to_write) = stack_settings.configs(run);

@@ -14,7 +14,7 @@ use cdkd_core::run::queue::waves::STACKS_PER_WAVE;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
-pub use crate::system::now;
+use crate::system::now;
 use crate::system::random;
 
 /// The settings of the installation. If a function does not get a variable, its field is empty or has a default.
