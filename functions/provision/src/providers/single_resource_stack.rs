@@ -15,8 +15,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cdkd_aws::providers::adoption::unadopted::{Call, UnadoptedResource};
 use cdkd_aws::providers::single_resource_stacks::StackCall;
-use cdkd_aws::providers::unadopted_resources::{Call, UnadoptedResource};
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
 use cdkd_core::Result;

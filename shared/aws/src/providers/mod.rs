@@ -22,4 +22,3 @@ pub mod single_resource_stacks;
 mod stack_role;
 pub mod templates;
 pub mod temporary_stacks;
-pub mod unadopted_resources;

@@ -3,7 +3,7 @@
 //! This file reads the stack with its nested stacks. The function `adopt` then uses the other files in this order:
 //! `check` finds obstacles, `retain` sets `DeletionPolicy: Retain` on all resources (with the help of `update`), and
 //! `delete` finally deletes the stack. A stack that others still depend on is instead reduced to a *proxy stack*, which
-//! keeps only its exports and the resources that cdkd cannot adopt.
+//! keeps only its exports and the resources that cdkd cannot adopt. Later runs change those through `unadopted`.
 //!
 //! Deploys and destroys use this file too. `has_resources` and `owner` find what CloudFormation manages, and
 //! `importers` finds the CloudFormation stacks that import an export.
@@ -13,6 +13,7 @@
 mod check;
 mod delete;
 mod retain;
+pub mod unadopted;
 mod update;
 
 use std::collections::BTreeMap;

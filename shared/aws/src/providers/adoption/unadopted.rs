@@ -25,9 +25,9 @@ use cdkd_http::stacks::{StackDriver, StackMessage, StackSettings, StackState, Up
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use super::cloud_control::refused;
-use super::single_resource_stacks::{NEXT_POLL, SingleResourceStacks, outputs};
 use crate::clients::failure::Failure;
+use crate::providers::cloud_control::refused;
+use crate::providers::single_resource_stacks::{NEXT_POLL, SingleResourceStacks, outputs};
 use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
 use crate::system;
