@@ -300,14 +300,14 @@ impl Machine for Unlock {
             }
             // Another step of the run may have renewed the lock since it was read.
             (Unlocking::Deleting, Reply::ConditionFailed) if self.reads < MAX_READS => self.read_lock(),
-            // The lock is unreadable, belongs to someone else, or keeps changing. So it stays.
-            (Unlocking::ReadingLock, Reply::Lock(Some(_)))
-            | (Unlocking::Deleting, Reply::ConditionFailed) => Next::End(Ok(())),
             // If the lock is gone, an earlier try may have died before it removed the old versions.
             (Unlocking::ReadingLock, Reply::Lock(None)) | (Unlocking::Deleting, Reply::Written) => {
                 self.enter_state(Unlocking::RemovingOldVersions, Effect::DeleteOldLockVersions)
             }
-            (Unlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(())),
+            // The lock is removed. Or it stays, because it is unreadable, belongs to someone else, or keeps changing.
+            (Unlocking::RemovingOldVersions, Reply::Done)
+            | (Unlocking::ReadingLock, Reply::Lock(Some(_)))
+            | (Unlocking::Deleting, Reply::ConditionFailed) => Next::End(Ok(())),
             (_, reply) => Next::unexpected(reply),
         }
     }

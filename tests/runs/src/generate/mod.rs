@@ -597,6 +597,7 @@ impl Generator {
             is_guest: self.has(Feature::Leaving, 12),
             has_empty_stacks: self.has(Feature::Leaving, 25),
             expires: self.has(Feature::Leaving, 30),
+            never_expires: false,
             alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
             imports_by_name: false,
             is_alarm_early: false,
