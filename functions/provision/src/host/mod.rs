@@ -3,14 +3,17 @@
 //! and the providers that send the calls.
 //!
 //! [`AwsHost`] implements that trait, mostly by delegating to the other modules. The trait documents each method.
+//!
+//! - `other_stacks` reads the records of the other stacks of the run or of the account.
+
+mod other_stacks;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cdkd_aws::store::stack::{Session, StackRecordStore};
-use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
-use cdkd_aws::{Invocation, settings, system};
+use cdkd_aws::{settings, system};
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::input::triggers::RollbackTriggers;
@@ -20,10 +23,8 @@ use cdkd_core::protocol::call::{End, Request};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::provider::{Address, Intent, Provider, ProviderKind};
-use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::references::exports::Published;
 use cdkd_core::repair::exposed_credentials::uses_of_exposed;
-use cdkd_core::run::RunOperation;
 use cdkd_core::run::adoption::survey::ProbedResource;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::secrets::attribute_store;
@@ -40,6 +41,7 @@ use cdkd_core::value::Text;
 use cdkd_core::{Error, Result};
 use serde_json::{Map, Value};
 
+use self::other_stacks::read_with_nested_stacks;
 use crate::alarm_monitoring::Watch;
 use crate::context::{Context, limiter_for_changes};
 use crate::exports::Exports;
@@ -51,9 +53,6 @@ use crate::providers::custom::CustomProvider;
 use crate::providers::service::ServiceProvider;
 use crate::providers::single_resource_stack::StackProvider;
 use crate::providers::temporary_stack::TemporaryStackProvider;
-
-/// How many records of other stacks are held at once.
-const MAX_RECORDS_IN_MEMORY: usize = 128;
 
 /// The engine's access to AWS for one stack and one invocation.
 pub(crate) struct AwsHost<'s> {
@@ -101,70 +100,6 @@ impl<'s> AwsHost<'s> {
             custom: CustomProvider::new(context),
         }
     }
-
-    /// Visits the records of the other stacks of this run. A destroy visits none, because it destroys the other
-    /// stacks too.
-    async fn visit_stacks_of_run(&self, visit: &mut dyn FnMut(&RecordKey, &Record)) -> Result<()> {
-        let Session { invocation, run, .. } = self.context.session;
-        if run.operation == RunOperation::Destroy {
-            return Ok(());
-        }
-
-        let reads = self.other_stacks_of_run.iter().map(|key| read_with_nested_stacks(invocation, key));
-        let records = try_concurrently(UNLIMITED, reads).await?;
-        for (key, record) in self.other_stacks_of_run.iter().zip(records) {
-            if let Some(record) = record {
-                visit(key, &record);
-            }
-        }
-        Ok(())
-    }
-
-    /// Visits the records of the other stacks of the whole account. `reach` is `StackCatalog` or `EveryRecord`.
-    async fn visit_stacks_of_account(
-        &self,
-        reach: Reach,
-        visit: &mut dyn FnMut(&RecordKey, &Record),
-    ) -> Result<()> {
-        let invocation = &self.context.session.invocation;
-        let keys = invocation.catalog.list().await?.into_keys();
-        let keys: Vec<_> = keys.filter(|key| self.is_in_reach(&root_stack_of(key), reach)).collect();
-        for batch in keys.chunks(MAX_RECORDS_IN_MEMORY) {
-            for (key, record) in invocation.state.records().read_all(batch.to_vec()).await {
-                match record {
-                    Ok(record) => visit(&key, &record),
-                    // Only a record of a newer cdkd version is still visited. Any other error fails the search.
-                    Err(error) => visit(&key, &owners::read_if_newer_version(invocation, &key, error).await?),
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a search of the account covers the stack `root` and its nested stacks.
-    fn is_in_reach(&self, root: &RecordKey, reach: Reach) -> bool {
-        if *root == self.context.session.key {
-            return false;
-        }
-        // For example, one run destroys `App` and `Network`. With `StackCatalog`, `App` ignores `Network`, which is
-        // going away too. With `EveryRecord`, `Network` still counts as an owner, because it may retain its resources.
-        match reach {
-            Reach::StackCatalog => !self.is_destroyed_in_same_run(root),
-            // `Run` does not get here, because `visit_stacks_of_run` handles it.
-            Reach::EveryRecord | Reach::Run => true,
-        }
-    }
-
-    fn is_destroyed_in_same_run(&self, key: &RecordKey) -> bool {
-        self.context.session.run.operation == RunOperation::Destroy && self.other_stacks_of_run.contains(key)
-    }
-}
-
-/// Reads the saved records of another stack and its nested stacks, and merges them. Returns `None` if the stack has no
-/// record.
-async fn read_with_nested_stacks(invocation: &Invocation, key: &RecordKey) -> Result<Option<Record>> {
-    let no_journal_changes = &[];
-    Ok(invocation.state.records().tree(key, no_journal_changes).await?.merged())
 }
 
 /// Returns the rollback alarms of a deploy, or `None` if the run watches none.
