@@ -5,34 +5,34 @@
 //! Outputs that other stacks still use stay in CloudFormation, in a small *proxy stack*. A stack is *on record* if cdkd
 //! already has a state record for it, which happens after an interrupted adoption.
 //!
-//! For example, `Data` is adopted while `Api` stays in CloudFormation. An output of `Data` is kept in the proxy stack if
-//! `Api` imports it or reads it with `Fn::GetStackOutput`, or if CDK has generated it for another account. If such an
-//! output may contain a secret, that is an obstacle.
+//! Start at `read_stacks`.
+//!
+//! - `find` reads each named stack from CloudFormation or from its record.
+//! - `kept_outputs` finds the outputs that have to stay in the proxy stack.
+
+mod find;
+mod kept_outputs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
-use cdkd_aws::tasks::{UNLIMITED, concurrently};
 use cdkd_core::assembly::description::{AdoptedStack, StackDescription, add_name_sources};
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ReaderSearch, may_have_secret};
 use cdkd_core::references::proxy;
-use cdkd_core::references::scan::Consumer;
 use cdkd_core::run::Run;
 use cdkd_core::run::adoption::survey::fail_on_obstacles;
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::run::stack::references::proxy_stack::secret_in_use;
-use cdkd_core::state::Record;
-use cdkd_core::state::tree::NESTED;
-use cdkd_core::template::Template;
-use cdkd_core::template::analysis::account_readers::{PUBLISHED_OUTPUT_PREFIX, has_reader_role};
 use cdkd_core::text::several;
 use cdkd_core::{Code, Error, Kind, Result};
 use serde_json::json;
 
+use self::find::{FoundStack, find_stacks};
+use self::kept_outputs::{outputs_in_use, outputs_to_keep_of_recorded_stack};
 use crate::templates::Descriptions;
 
 /// The stacks that a run takes over.
@@ -128,26 +128,6 @@ pub(crate) async fn read_stacks(
     Ok((descriptions, adoption))
 }
 
-/// Reads the stacks that the input names. A stack that cannot be adopted is left out, and becomes an obstacle.
-async fn find_stacks(
-    invocation: &Invocation,
-    input: &DeployInput,
-    region: &Region,
-    adoption: &mut Adoption,
-) -> Result<Vec<(RecordKey, FoundStack)>> {
-    let stack_reads = input.stacks.iter().map(|name| async {
-        let key = RecordKey::new(name.parse()?, region.clone());
-        let found = read_stack(invocation, &key).await?;
-        Ok::<_, Error>((key, found))
-    });
-
-    let mut found_stacks = Vec::new();
-    for result in concurrently(UNLIMITED, stack_reads).await {
-        found_stacks.extend(adoption.ok_or_add_obstacle(result)?);
-    }
-    Ok(found_stacks)
-}
-
 impl Adoption {
     /// Adds the obstacles that are known so far to an error that ends the run. The error stays as it is if the run
     /// adopts no new stack, or if it is retryable.
@@ -240,86 +220,17 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
     warnings
 }
 
-/// A stack that the input names.
-enum FoundStack {
-    /// cdkd has no record of a deploy of this stack, so it was read from CloudFormation.
-    ToAdopt(Box<StackDescription>),
-    /// An earlier run has put the stack on record.
-    OnRecord {
-        /// The recorded ARNs, first of the stack and then of its nested stacks. These stacks may be deleted already.
-        ids: Vec<String>,
-        record: Box<Record>,
-        /// The names of the outputs. This is empty unless CloudFormation still has the stack with its resources.
-        outputs: Vec<String>,
-    },
-}
-
-impl FoundStack {
-    fn ids(&self) -> Vec<String> {
-        match self {
-            Self::ToAdopt(stack) => stack.stack_arns(),
-            Self::OnRecord { ids, .. } => ids.clone(),
-        }
+/// Returns a warning if outputs stay in a proxy stack.
+fn proxy_warning(key: &RecordKey, outputs_in_proxy: &BTreeSet<String>) -> Option<String> {
+    if outputs_in_proxy.is_empty() {
+        return None;
     }
-
-    fn has_outputs(&self) -> bool {
-        match self {
-            Self::ToAdopt(stack) => stack.has_outputs(),
-            Self::OnRecord { outputs, .. } => !outputs.is_empty(),
-        }
-    }
-}
-
-/// Reads a stack from CloudFormation, or from its record if cdkd has deployed or adopted it already. A stack on record
-/// is refused if CloudFormation has another stack of that name with resources.
-async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundStack> {
-    let region = &key.region;
-    let name = key.stack.as_str();
-    let record = invocation.state.records().tree(key, &[]).await?.merged();
-    let Some(record) = record.filter(Record::was_deployed) else {
-        let stack = read_cloudformation_stack(invocation, key).await?;
-        return Ok(FoundStack::ToAdopt(Box::new(stack)));
-    };
-
-    let recorded_stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
-    let id_in_cloudformation = invocation.cloudformation.stack_id(region, name).await?;
-    let has_resources =
-        id_in_cloudformation.is_some() && invocation.cloudformation.has_resources(region, name).await?;
-    // An adoption keeps the stack id. So another id means that this is not the stack that an earlier run has adopted.
-    let has_other_id = id_in_cloudformation.is_some_and(|id| id != recorded_stack_id);
-    if has_resources && has_other_id {
-        let message = format!(
-            "{key} cannot be adopted: both cdkd and CloudFormation have a separate stack of that name"
-        );
-        return Err(Error::new(Code::CannotAdopt, message).hint(
-            "decide which of the two you need, and delete the other. Check first that they share no \
-             resources, because deleting a stack deletes its resources",
-        ));
-    }
-
-    let mut ids = vec![recorded_stack_id];
-    for (_, state) in record.resource_states() {
-        if state.type_name() == NESTED {
-            ids.push(state.id().to_string());
-        }
-    }
-    let outputs = if has_resources { record.outputs().keys().cloned().collect() } else { Vec::new() };
-    Ok(FoundStack::OnRecord { ids, record: Box::new(record), outputs })
-}
-
-/// Reads a stack from CloudFormation. A proxy stack has nothing to adopt, and so counts as missing.
-async fn read_cloudformation_stack(invocation: &Invocation, key: &RecordKey) -> Result<StackDescription> {
-    let region = &key.region;
-    let name = key.stack.as_str();
-    if let Some(stack) = invocation.cloudformation.describe_for_adoption(region, name).await?
-        && !proxy::is_proxy(&stack.template)
-    {
-        return Ok(stack);
-    }
-
-    let message = format!("CloudFormation has no stack `{name}` in {region}");
-    Err(Error::new(Code::CannotAdopt, message)
-        .hint("check the name and the region; a stack that was never deployed needs no adoption"))
+    Some(format!(
+        "after the adoption, a small stack with the name of {key} stays in CloudFormation (a proxy \
+         stack), because other stacks use its outputs {}. cdkd keeps it up to date. Do not delete \
+         the proxy stack",
+        outputs_in_proxy.iter().cloned().collect::<Vec<_>>().join(", ")
+    ))
 }
 
 /// Refuses a stack with `NoEcho` parameters for which the input has no value. CloudFormation hides the deployed value,
@@ -349,109 +260,4 @@ fn require_no_echo_parameters(
         )));
     }
     Error::all(errors)
-}
-
-/// Returns the outputs that a CloudFormation stack outside the adoption imports, and the outputs that CDK has generated
-/// for other accounts. They have to stay in CloudFormation. Readers in this account are not covered here.
-///
-/// Fails if an outside stack imports from a nested stack, because only the root stack stays as a proxy stack.
-///
-/// `adopted_names` are the names of all stacks that this run adopts.
-async fn outputs_in_use(
-    invocation: &Invocation,
-    key: &RecordKey,
-    stack: &StackDescription,
-    adopted_names: &[&str],
-) -> Result<BTreeSet<String>> {
-    let importers = invocation.cloudformation.importers(key, stack.all_exports()).await?;
-    let importers =
-        importers.without(|importer| adopted_names.contains(&importer.key.stack.as_str())).consumers;
-    refuse_importers_of_nested_stacks(key, stack, &importers)?;
-
-    let mut in_use = outputs_for_other_accounts(key, stack);
-    in_use.extend(importers.iter().filter_map(|importer| stack.exports.get(&importer.export)).cloned());
-    Ok(in_use)
-}
-
-fn refuse_importers_of_nested_stacks(
-    key: &RecordKey,
-    stack: &StackDescription,
-    importers: &[Consumer],
-) -> Result<()> {
-    // `stack.exports` has only the exports of the root stack.
-    let importers_of_nested: BTreeSet<&str> = importers
-        .iter()
-        .filter(|importer| !stack.exports.contains_key(&importer.export))
-        .map(|importer| importer.key.stack.as_str())
-        .collect();
-    let importers_of_nested = Vec::from_iter(importers_of_nested);
-
-    if !importers_of_nested.is_empty() {
-        let message = format!(
-            "{key} cannot be adopted alone, because these CloudFormation stacks import from one of its nested stacks: {}",
-            importers_of_nested.join(", ")
-        );
-        return Err(Error::new(Code::CannotAdopt, message)
-            .hint(format!("adopt them together: add {} to the command", importers_of_nested.join(" ")))
-            .detail("consumers", importers_of_nested));
-    }
-    Ok(())
-}
-
-/// Returns the outputs that CDK has generated for stacks in other accounts, which read them through a role of this stack.
-fn outputs_for_other_accounts(key: &RecordKey, stack: &StackDescription) -> BTreeSet<String> {
-    let Ok(template) = Template::parse(stack.template.to_string().as_bytes(), key.stack.as_str()) else {
-        return BTreeSet::new();
-    };
-    if !has_reader_role(&template) {
-        return BTreeSet::new();
-    }
-    template.outputs.keys().filter(|name| name.starts_with(PUBLISHED_OUTPUT_PREFIX)).cloned().collect()
-}
-
-/// Returns the outputs that stay in CloudFormation, for a stack that an interrupted adoption has put on record.
-///
-/// That adoption has recorded what the proxy stack is for, and this run keeps to that. So an imported export stays only
-/// if the record says that the proxy stack has exports. The outputs for which that adoption found readers stay too.
-/// Fails if a kept output is a secret.
-async fn outputs_to_keep_of_recorded_stack(
-    invocation: &Invocation,
-    key: &RecordKey,
-    record: &Record,
-    adopted_names: &[&str],
-) -> Result<Vec<String>> {
-    if !record.proxy().has_any() {
-        // The record asks for no proxy stack.
-        return Ok(Vec::new());
-    }
-    let Some(stack) =
-        invocation.cloudformation.describe_for_adoption(&key.region, key.stack.as_str()).await?
-    else {
-        // CloudFormation no longer has the stack, so there is no output to keep.
-        return Ok(Vec::new());
-    };
-
-    let mut kept = outputs_in_use(invocation, key, &stack, adopted_names).await?;
-    if !record.proxy().exports {
-        let is_exported = |name: &String| stack.exports.values().any(|output| output == name);
-        kept.retain(|name| !is_exported(name));
-    }
-    kept.extend(record.proxy_outputs());
-    match kept.iter().find(|name| record.is_secret_output(name)) {
-        Some(name) => Err(secret_in_use(&key.to_string(), name)),
-        None => Ok(Vec::from_iter(kept)),
-    }
-}
-
-/// Returns a warning if outputs stay in a proxy stack.
-fn proxy_warning(key: &RecordKey, outputs_in_proxy: &BTreeSet<String>) -> Option<String> {
-    if outputs_in_proxy.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "after the adoption, a small stack with the name of {key} stays in CloudFormation (a proxy \
-         stack), because other stacks use its outputs {}. cdkd keeps it up to date. Do not delete \
-         the proxy stack",
-        outputs_in_proxy.iter().cloned().collect::<Vec<_>>().join(", ")
-    ))
 }
