@@ -4,39 +4,39 @@
 //! If other runs hold the locks, the response tells the state machine how long to wait before it tries again. The dry
 //! run of a destroy only finds its stacks, and locks nothing.
 //!
-//! `begin` leads to `begin_deploy` or `begin_destroy`. Both call `lock_and_load_all`, which takes the locks and then
-//! loads each stack. The *line* is the queue of runs that wait for locks. The file `line.rs` decides when it is a run's
-//! turn.
+//! `begin` leads to `begin_deploy` or `begin_destroy`. The *line* is the queue of runs that wait for locks. The module
+//! `line` decides when it is a run's turn.
+//!
+//! - `load` takes the locks, and then loads each stack.
+//! - `dependencies` finds out from the records which stacks use each other.
+
+mod dependencies;
+mod load;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_aws::Invocation;
 use cdkd_aws::clients::quotas::unreserved_concurrency;
 use cdkd_aws::references::View;
-use cdkd_aws::store::stack::{Session, Taken};
-use cdkd_aws::{Invocation, system};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::input::options::LockTimeout;
-use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::edges::{Edge, Edges, Extract};
-use cdkd_core::run::documents::begun::Begun;
-use cdkd_core::run::documents::config::{RunConfig, StackConfig, StackOfLevel};
+use cdkd_core::run::documents::config::{RunConfig, StackOfLevel};
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
-use cdkd_core::run::queue::order::Uses;
 use cdkd_core::run::queue::waves::{MOST_STACKS, check_size};
 use cdkd_core::run::{Run, RunOperation, StackRef, id_in_run};
 use cdkd_core::state::Record;
-use cdkd_core::state::stack_id::new_stack_id;
-use cdkd_core::state::tree::NESTED;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::dependencies::imports_among_stacks;
+pub(super) use self::dependencies::indirect_dependencies_among;
+use self::load::lock_and_load_all;
 use super::destroy::find_stacks_and_write_config;
-use crate::each;
-use crate::locking::line::{Attempt, Line, unlock_all};
+use crate::locking::line::{Attempt, Line};
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -294,174 +294,4 @@ impl LockedStack {
     fn concerns_other_stacks(&self) -> bool {
         self.record.has_unfinished_moves() || !self.record.retired_exports().is_empty()
     }
-}
-
-/// Locks all stacks if it is the run's turn, and then reads their records. Only a deploy has `configs`.
-///
-/// A failure unlocks the stacks. The exception is `EarlierInvocationAlive`: an earlier invocation may still work on a
-/// stack, so the locks stay for a retry of `begin`.
-async fn lock_and_load_all(
-    invocation: &Invocation,
-    run: &Run,
-    mut keys: Vec<RecordKey>,
-    configs: &BTreeMap<RecordKey, &StackConfig>,
-    timeout: LockTimeout,
-    line: &Line,
-) -> Result<Attempt<Vec<LockedStack>>> {
-    // All runs take their locks in the same order, so that two cannot block each other.
-    keys.sort();
-    keys.dedup();
-    let taken_locks = match line.take_turn(invocation, run, keys, timeout).await? {
-        Attempt::Locked(taken_locks) => taken_locks,
-        Attempt::Waits { seconds } => return Ok(Attempt::Waits { seconds }),
-        Attempt::SelectsAgain => return Ok(Attempt::SelectsAgain),
-    };
-
-    // Each load runs to its end, even if another load fails. A load that stopped halfway would leave its fence in the
-    // journal, and the next invocation would have to wait until that fence expires.
-    let begun_at = system::now();
-    let loads = each(&taken_locks, |(key, taken)| {
-        load_stack(invocation, run, key, taken, begun_at, configs.get(key).copied())
-    })
-    .await;
-
-    let mut locked = Vec::new();
-    let mut earlier_invocation_error = None;
-    let mut first_other_error = None;
-    for loaded in loads {
-        match loaded {
-            Ok(stack) => locked.push(stack),
-            Err(error) if error.code() == Code::EarlierInvocationAlive => {
-                earlier_invocation_error = earlier_invocation_error.or(Some(error));
-            }
-            Err(error) => first_other_error = first_other_error.or(Some(error)),
-        }
-    }
-
-    if let Some(error) = first_other_error {
-        // The run gives up all locks. `load_stack` has written the changes in the journals of the loaded stacks to
-        // their records, so these journals are removed. A journal stays if its stack still needs recovery.
-        let with_obsolete_journal: Vec<&LockedStack> =
-            locked.iter().filter(|loaded| !loaded.recover).collect();
-        let _cleared =
-            each(&with_obsolete_journal, |loaded| remove_journal(invocation, loaded.stack.key())).await;
-        unlock_all(invocation, run, &taken_locks).await;
-        return Err(error);
-    }
-
-    if let Some(error) = earlier_invocation_error {
-        // The locks stay. A retry of this `begin` finds them again.
-        return Err(error);
-    }
-
-    line.leave(invocation).await?;
-    Ok(Attempt::Locked(locked))
-}
-
-/// Removes a journal that nobody needs any more.
-async fn remove_journal(invocation: &Invocation, key: RecordKey) -> Result<()> {
-    let settings = &invocation.settings;
-    let keep_current = false;
-    invocation.aws.store.purge(&settings.state_bucket, &key.journal(&settings.prefix), keep_current).await
-}
-
-/// Stores a fence, reads the record under the lock (requirement L7), and applies the changes in the journal of an
-/// earlier run.
-///
-/// `taken` is the lock that the run has just taken. `config` is `None` in a destroy. This also writes `Begun`, the
-/// document in which later steps find the stack's state at the time `begun_at`.
-async fn load_stack(
-    invocation: &Invocation,
-    run: &Run,
-    key: &RecordKey,
-    taken: &Taken,
-    begun_at: Timestamp,
-    config: Option<&StackConfig>,
-) -> Result<LockedStack> {
-    // The id is used only if the stack has none yet.
-    let id_if_new = match config.and_then(|config| config.adopted.as_ref()) {
-        Some(adopted) => adopted.stack_id.clone(),
-        None => new_stack_id(&invocation.settings.account, key, system::random()?),
-    };
-    let (locked, journal) =
-        Session::take_over(invocation, run, key, taken, &id_if_new, async |session, mut records| {
-            // `session.found_journal` is the journal as this invocation found it, and `open` are its open calls.
-            let recover = !session.found_journal.open.is_empty() || needs_recovery(&records.record);
-
-            // A temporary stack has an *expiry*: the time after which it is destroyed. A deploy may extend the expiry,
-            // which happens below, before anything else changes. `Begun` keeps the earlier expiry for a rollback. Both
-            // values are `None` if the expiry is not extended.
-            let new_expiry = config.and_then(|config| config.extended_expiry(&records.record));
-            let earlier_expiry = match new_expiry {
-                // The record already has the new expiry, so this may be a retry. The earlier expiry is then only in the
-                // `Begun` that the first try has written.
-                Some(_) if new_expiry == records.record.expiry() => {
-                    let earlier_try = invocation.runs.documents(run).read_own_for_stack::<Begun>(key).await?;
-                    earlier_try.and_then(|begun| begun.earlier_expiry)
-                }
-                Some(_) => records.record.expiry(),
-                None => None,
-            };
-
-            let begun = Begun {
-                recovers: recover,
-                has_failed_deploy: records.has_failed_deploy,
-                at: begun_at,
-                earlier_expiry,
-                ..Begun::new(&run.execution, &records, &session.stack_id)
-            };
-
-            // With this digest, later steps of a deploy can fetch the revision while they are still reading the record.
-            let revision = if run.operation == RunOperation::Deploy { records.revision() } else { None };
-            let stack = StackRef { nonce: Some(session.nonce.clone()), revision, ..StackRef::from(key) };
-            let stack = invocation.runs.documents(run).write_of(&stack, &begun).await?;
-
-            // Extend the expiry now: the stack is evidently still in use, even if the deploy fails before it reaches
-            // this stack.
-            if let Some(expires_at) = new_expiry {
-                records.record.set_expiry(expires_at);
-                records.save().await?;
-            }
-            Ok(LockedStack { stack, recover, record: records.into_record() })
-        })
-        .await?;
-    Ok(LockedStack { stack: locked.stack.with_journal(journal), ..locked })
-}
-
-/// Finds out from the records, including nested ones, which stacks of the run import from each other. This only decides
-/// the order of the clean-up. An unreadable nested record is ignored, because the scan before a delete refuses in that
-/// case.
-async fn imports_among_stacks(invocation: &Invocation, locked: &[LockedStack]) -> Uses {
-    let keys: Vec<RecordKey> = locked.iter().map(|loaded| loaded.stack.key()).collect();
-    if locked.len() < 2 {
-        return Uses::on_record(keys, [], RunOperation::Deploy);
-    }
-
-    let mut parents: Vec<&RecordKey> = Vec::new();
-    for (key, stack) in keys.iter().zip(locked) {
-        let has_nested_stacks = stack.record.resource_states().any(|(_, state)| state.type_name() == NESTED);
-        if has_nested_stacks {
-            parents.push(key);
-        }
-    }
-
-    // The first `flatten` drops the listings that have failed.
-    let listings = each(&parents, |key| invocation.state.records().list_nested_keys(key)).await;
-    let nested_keys = listings.into_iter().flatten().flatten();
-    let nested_reads = invocation.state.records().read_all(nested_keys.collect()).await;
-
-    let roots = keys.iter().zip(locked).map(|(key, stack)| (key, &stack.record));
-    let nested = nested_reads.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
-    Uses::on_record(keys.iter().cloned(), roots.chain(nested), RunOperation::Deploy)
-}
-
-/// Returns the indirect dependencies among the stacks that are being removed: A imports from a stack that stays, which
-/// imports from B. Like [`imports_among_stacks`], it ignores unreadable records.
-pub(super) async fn indirect_dependencies_among(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
-    if leaving.len() < 2 {
-        return Vec::new();
-    }
-    let extracts_by_region = Box::pin(view.all_extracts()).await.unwrap_or_default();
-    let records: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
-    Edges::from_extracts(&records).indirect_dependencies_among(leaving)
 }
