@@ -2,8 +2,8 @@
 //!
 //! A *run* is an execution of the state machine `cdkd-deploy`. `Deploy::once` has the steps of a deploy:
 //!
-//! 1. `request.rs` synthesizes the app, and builds the input of the run.
-//! 2. `approve.rs` gets the run approved, starts it, and waits for its end.
+//! 1. `request` synthesizes the app, and builds the input of the run.
+//! 2. `approve` gets the run approved, starts it, and waits for its end.
 //! 3. `outputs_file.rs` writes the outputs, and `screen` prints the result.
 
 mod accounts;
@@ -167,7 +167,7 @@ impl Deploy {
             },
         };
         let mut approver = self.apply_execution_options(&mut request, config);
-        // An old installation would ignore a guard such as the refusal of data loss, so `approve.rs` checks the
+        // An old installation would ignore a guard such as the refusal of data loss, so `approve` checks the
         // installation first. `watch` skips that check if its previous deploy has used the same state machine.
         approver.is_installation_proven = previous_client.is_some_and(|previous_client| {
             previous_client.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
