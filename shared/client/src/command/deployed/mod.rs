@@ -1,8 +1,8 @@
 //! Resolves the stack arguments of commands such as `destroy`, `outputs` and `history` to deployed stacks.
 //!
 //! In the folder of an app, an argument (a *word*) is first looked up in the app: `Dev/Api` becomes the stack `Dev-Api`, in the account and
-//! region that the app gives it. If the app does not know the word, or cannot be synthesized, the word is taken as a stack name in AWS. A
-//! *namesake* is a stack with the same name in another region, which a command must not touch by accident.
+//! region that the app gives it. If the app does not know the word, or cannot be synthesized, the word is taken as a
+//! stack name in AWS.
 //!
 //! A command calls the method of `Deployed` that fits it:
 //!
@@ -10,29 +10,36 @@
 //! - `names`, or `name` for one stack: the names in AWS, even of stacks without a state record. Words that the app lacks are passed on.
 //! - `find_to_read`, `names_to_read` and `filter`: for read-only commands, whose patterns match all deployed stacks if there is no app.
 //! - `to_release` and `stacks_to_adopt`: for `release` and `adopt`.
+//!
+//! Two parts serve several commands:
+//!
+//! - `namesakes` keeps a command from touching a stack of the same name in another region.
+//! - `resources` reads the resources of the stacks, and resolves their construct paths.
 
 mod existing;
+mod namesakes;
 mod released;
+mod resources;
+mod to_adopt;
 mod to_read;
 mod without_app;
 
 use std::collections::BTreeSet;
 
-use cdkd_client::{Client, DeployedResource, Error, InCloudFormation, Result};
+use cdkd_client::{Client, Error, Result};
 use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
 use cdkd_core::assembly::stacks::bundling::with_dependencies;
 use cdkd_core::assembly::stacks::select::stack_not_found_error;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
-use futures::{StreamExt as _, stream};
 
 pub use self::existing::{Existing, StacksToSearch};
+use self::namesakes::refuse_namesakes;
+pub use self::resources::{logical_ids, resources_of};
 pub use self::to_read::StackFilter;
-use crate::app::App;
-use crate::app::patterns;
 use crate::app::patterns::{Indices, Wildcards, is_in_account, is_pattern};
+use crate::app::{App, patterns};
 use crate::config::Config;
-use crate::deploy::region_runs;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 use crate::screen::terminal::Terminal;
 
@@ -259,104 +266,11 @@ impl Deployed<'_> {
             stacks => Ok(stacks?.into_iter().map(|stack| stack.key).collect()),
         }
     }
-
-    /// Warns if a selected stack is not deployed in its region, but a stack of the same name is deployed in another.
-    fn warn_of_namesakes(&self, selected: &Dependencies, on_record: &BTreeSet<RecordKey>) {
-        for undeployed in selected.keys().filter(|key| !on_record.contains(key)) {
-            for namesake in
-                namesakes(selected, on_record).filter(|namesake| namesake.stack == undeployed.stack)
-            {
-                self.terminal.warn(&format!(
-                    "the app has `{}` in {}, so the stack with the same name in {} is not selected. If \
-                     you mean that stack, and the app sets no region for it, pass its region with \
-                     `--region`",
-                    undeployed.stack, undeployed.region, namesake.region
-                ));
-            }
-        }
-    }
-
-    /// Resolves the arguments of `adopt`. Returns the runs, each with stacks of one region, and the app if
-    /// there is one. Without an app, only exact stack names are accepted.
-    pub async fn stacks_to_adopt(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
-        let client = self.client;
-        let words = &self.config.stacks;
-        let are_exact_names = !words.is_empty() && words.iter().all(|word| is_exact_name(word));
-        let (app, assembly) = match self.app()? {
-            Err(_) if are_exact_names => return Ok((vec![self.as_names_in_aws(words)], None)),
-            listed => listed?,
-        };
-
-        let Lookup { in_app: mut stacks, not_in_app } =
-            self.look_up(&assembly, &app.stacks, Wildcards::AlsoNames)?;
-        for name in &not_in_app {
-            if !is_exact_name(name) {
-                return Err(stack_not_found_error(&assembly, name).into());
-            }
-            let region = self.config.region.as_deref().unwrap_or(client.region.as_str());
-            stacks.entry(RecordKey::parse(name, region)?).or_default();
-        }
-
-        // A stack that is named exactly has to exist. But a pattern, or the whole app, may include stacks that were
-        // never deployed, neither by CloudFormation nor by cdkd. These stacks are skipped.
-        let may_be_undeployed: Vec<RecordKey> =
-            if are_exact_names { Vec::new() } else { stacks.keys().cloned().collect() };
-        for key in may_be_undeployed {
-            let exists_nowhere = client.in_cloudformation(&key).await? == InCloudFormation::Nothing
-                && client.record(&key).await.is_err();
-            if exists_nowhere {
-                self.terminal.note(&format!("CloudFormation does not have {key}, so it is skipped"));
-                stacks.remove(&key);
-            }
-        }
-        if stacks.is_empty() {
-            let stacks = self.config.stacks.iter().map(String::as_str);
-            let deploy_command = self.config.with_same_app(NextCommand::deploy()).with_app_arguments(stacks);
-            return Err(Error::with_code(
-                Code::CannotAdopt,
-                "there is nothing to adopt: CloudFormation has none of these stacks of the app",
-            )
-            .hint(format!("to create them, run {deploy_command}")));
-        }
-        Ok((region_runs::split(stacks), Some(app)))
-    }
 }
 
 /// Whether a word can be the name of a stack in AWS.
 fn is_exact_name(word: &str) -> bool {
     !is_pattern(word) && !word.contains('/')
-}
-
-/// Returns the deployed stacks that are not selected, but have the same name as a selected stack.
-fn namesakes<'k>(
-    selected: &Dependencies,
-    on_record: &'k BTreeSet<RecordKey>,
-) -> impl Iterator<Item = &'k RecordKey> {
-    on_record
-        .iter()
-        .filter(|other| !selected.contains_key(other) && selected.keys().any(|key| key.stack == other.stack))
-}
-
-/// Returns `named`, unless its names would also match a stack that is not selected.
-///
-/// For example, `Api` in eu-west-1 and `Web` in us-east-1 are selected, so `named` has no region. If another `Api` is
-/// deployed in us-east-1, the name `Api` would match that stack too.
-fn refuse_namesakes(
-    named: NamedStacks,
-    selected: &Dependencies,
-    on_record: &BTreeSet<RecordKey>,
-) -> Result<NamedStacks> {
-    match namesakes(selected, on_record).next() {
-        Some(namesake) if named.region.is_none() => {
-            let message = format!(
-                "the selected stacks are not all in one known region, and the command could also affect {namesake}, which only \
-                 has the same name as one of them"
-            );
-            Err(Error::with_code(Code::AmbiguousStack, message)
-                .hint("run the command for each region, with `--region`"))
-        }
-        _ => Ok(named),
-    }
 }
 
 /// Adds the hint that deployed stacks can be named without the app, for an error about a missing or broken app.
@@ -367,38 +281,4 @@ fn with_hint_to_use_names(error: Error) -> Error {
     );
     let hint = error.hint.as_ref().map_or_else(|| other_way.clone(), |hint| format!("{hint}; {other_way}"));
     error.hint(hint)
-}
-
-/// Reads the resources of some stacks, and skips each stack that cannot be read.
-pub async fn resources_of(client: &Client, stacks: &[String], region: Option<&str>) -> Vec<DeployedResource> {
-    let read_resources =
-        |stack| async move { client.resources(&client.find_stack(stack, region).await?).await };
-    let results_by_stack: Vec<_> = stream::iter(stacks.iter().map(String::as_str))
-        .map(read_resources)
-        .buffered(STACKS_AT_A_TIME)
-        .collect()
-        .await;
-    results_by_stack.into_iter().flatten().flatten().collect()
-}
-
-/// Replaces each construct path in `names` by the logical id of its resource.
-pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<Vec<String>> {
-    names.iter().map(|name| logical_id_of(name, resources)).collect()
-}
-
-/// Returns the logical id of the resource with this construct path. Any other name without a slash is taken as a logical id.
-fn logical_id_of(name: &str, resources: &[DeployedResource]) -> Result<String> {
-    if let Some(resource) = resources.iter().find(|resource| resource.path.as_deref() == Some(name)) {
-        return Ok(resource.address().logical_id().into());
-    }
-    if !name.contains('/') {
-        return Ok(name.to_owned());
-    }
-
-    let error = Error::with_code(
-        Code::InvalidInput,
-        format!("no resource of these stacks has the construct path `{name}`"),
-    );
-    let Some(first) = resources.first() else { return Err(error) };
-    Err(error.hint(format!("{} lists the paths and the logical ids", NextCommand::resources(&first.stack))))
 }
