@@ -2,33 +2,36 @@
 //!
 //! The list comes from the state bucket. [`Details`] adds deploys and destroys that did not finish, resources that wait to be deleted,
 //! expiry dates, outdated references, and *lost* records: state files that were deleted or damaged.
+//!
+//! Start at `run`. The parts are:
+//!
+//! - `rows` makes the row of each stack, for the table and for JSON.
+//! - `remarks` words the sentences below the table.
+
+mod remarks;
+mod rows;
 
 use std::collections::BTreeSet;
 
 use cdkd_client::{Client, DeployedStack, Endings, ExpiredStack, LiveDeploys, Result, StackState};
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::abridged;
 use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::render::graph::PictureView;
 use cdkd_core::revision::lost::Loss;
 use cdkd_core::revision::restore::LossReport;
 use cdkd_core::run::rollback::live::PartialDeploy;
 use cdkd_core::text::one_line;
-use cdkd_core::timestamp::Timestamp;
 use clap::Args;
-use serde_json::{Value, json};
 
+use self::remarks::describe_partial_deploy;
 use crate::account::connect;
 use crate::app::patterns::{is_exclusion, is_pattern};
 use crate::config::Config;
 use crate::deployed::{Deployed, StackFilter};
 use crate::inspect::readers::OutputReads;
 use crate::screen::follow::now;
-use crate::screen::terminal::{Color, Terminal, date, format_duration};
-use crate::screen::{print, show};
-
-/// How many stacks or resources a line names.
-const MAX_NAMES_IN_LINE: usize = 10;
+use crate::screen::print;
+use crate::screen::terminal::{Color, Terminal};
 
 const RECORD_LOST: &str = "record lost";
 
@@ -166,19 +169,6 @@ impl Details {
             .retain(|deploy| deploy.finished.union(&deploy.unfinished).any(|key| filter.matches(key)));
     }
 
-    /// Returns one sentence for each root stack with a lost record, because one command also restores the records of
-    /// its nested stacks. With `--verbose`, each lost record gets a sentence.
-    fn describe_losses(&self, terminal: &Terminal) -> Vec<String> {
-        let mut described_roots = BTreeSet::new();
-        let mut sentences = Vec::new();
-        for loss in &self.lost {
-            if described_roots.insert(root_stack_of(&loss.key)) || terminal.is_verbose() {
-                sentences.push(loss.text());
-            }
-        }
-        sentences
-    }
-
     /// Returns the color and the name of the state that is shown for a stack. The first case that applies wins.
     fn state(&self, stack: &DeployedStack) -> (Color, &'static str) {
         match stack.state {
@@ -214,135 +204,6 @@ impl Details {
     fn expired(&self, key: &RecordKey) -> Option<&ExpiredStack> {
         self.expired.iter().find(|stack| stack.key == *key)
     }
-
-    /// Returns a row for each stack, and then one for each lost record whose root stack is not among `stacks`.
-    fn json_rows(&self, stacks: &[DeployedStack]) -> Value {
-        let mut rows: Vec<Value> = stacks.iter().map(|stack| self.json_row(stack)).collect();
-        for lost in &self.lost {
-            let root = root_stack_of(&lost.key);
-            if stacks.iter().all(|stack| stack.key != root) {
-                rows.push(json_row_of_lost(lost));
-            }
-        }
-        Value::Array(rows)
-    }
-
-    fn json_row(&self, stack: &DeployedStack) -> Value {
-        let key = &stack.key;
-        let (_, state) = self.state(stack);
-        let mut row =
-            json!({ "stack": key.stack, "region": key.region, "state": state, "changed": stack.changed });
-
-        let optional_fields = [
-            ("commit", json!(self.deploys.commits.get(key))),
-            ("incompleteRun", json!(self.partial_deploy(key).map(|deploy| &deploy.run))),
-            ("recordProblem", json!(self.loss(key))),
-            ("expires", json!(self.endings.expiring.get(key))),
-            ("staysBecause", json!(self.expired(key).map(|expired| &expired.reason))),
-            ("pendingDeletes", json!(self.pending_deletes(stack))),
-            ("retired", json!(self.graph.retired(key))),
-            ("outdatedReads", json!(self.reads.outdated_in(key))),
-        ];
-        for (name, value) in optional_fields {
-            if !value.is_null() && value != json!([]) {
-                row[name] = value;
-            }
-        }
-        row
-    }
-
-    fn table_row(&self, stack: &DeployedStack, terminal: &Terminal) -> Vec<String> {
-        let key = &stack.key;
-        let now = now();
-
-        let mut cells = vec![
-            key.stack.to_string(),
-            key.region.to_string(),
-            format!("changed {} ago", format_duration(now.since(Timestamp::from_secs(stack.changed)))),
-        ];
-        if !self.deploys.commits.is_empty() {
-            let commit = self.deploys.commits.get(key);
-            // `.8` cuts the commit to eight characters.
-            cells.push(commit.map(|commit| format!("{:.8}", one_line(commit))).unwrap_or_default());
-        }
-
-        let (color, state) = self.state(stack);
-        cells.push(terminal.paint_result(color, show::status_in_words(state)));
-
-        let mut notes = Vec::new();
-        if let Some(deploy) = self.partial_deploy(key) {
-            let progress = if deploy.finished.contains(key) { "finished" } else { "not finished" };
-            notes.push(terminal.paint_result(
-                Color::Yellow,
-                &format!("{progress} in run {}", show::short_run_id(&deploy.run)),
-            ));
-        }
-        if let Some(&expires_at) = self.endings.expiring.get(key) {
-            let expires_at = Timestamp::from_secs(expires_at);
-            let verb = if expires_at > now { "expires" } else { "expired" };
-            notes.push(format!("{verb} {}", date(expires_at)));
-        }
-        cells.push(notes.join(", "));
-        cells
-    }
-
-    /// Returns the sentences about a stack that are printed below the table.
-    fn remarks(&self, stack: &DeployedStack) -> Vec<String> {
-        let key = &stack.key;
-        let mut remarks = Vec::from_iter(self.expired(key).map(ExpiredStack::to_string));
-
-        if let Some(ids) = self.pending_deletes(stack) {
-            let ids: Vec<String> = ids.iter().cloned().collect();
-            remarks.push(format!(
-                "{key} still has old resources that an earlier deploy did not delete: {}. They stay in \
-                 AWS for now; its next deploy tries again",
-                abridged(&ids, MAX_NAMES_IN_LINE, ", ")
-            ));
-        }
-
-        // While a stack is locked, its run may have given it new values that are not published yet.
-        if stack.state != StackState::Locked {
-            remarks.extend(self.describe_outdated_reads(key));
-        }
-
-        remarks.extend(self.describe_retired_exports(key));
-        remarks
-    }
-
-    /// Returns a sentence for each output that the stack reads with `Fn::GetStackOutput`, and that has changed or is gone.
-    fn describe_outdated_reads(&self, key: &RecordKey) -> Vec<String> {
-        let mut remarks = Vec::new();
-        for read in self.reads.outdated_in(key) {
-            // A producer whose record is lost seems to have no outputs, so the read is not reported as outdated.
-            let producer = RecordKey::parse(&read.stack, &read.region).map(|key| root_stack_of(&key));
-            if producer.is_ok_and(|producer| self.roots_with_lost_record.contains(&producer)) {
-                continue;
-            }
-            let output_description =
-                format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
-            remarks.push(format!("{key} reads {output_description}, {}", read.problem().unwrap_or_default()));
-        }
-        remarks
-    }
-
-    /// Returns a sentence for each export that was removed from the app, but that the stack still has.
-    fn describe_retired_exports(&self, key: &RecordKey) -> Vec<String> {
-        let mut remarks = Vec::new();
-        for export in self.graph.retired(key) {
-            let importers: Vec<&str> =
-                export.importers.iter().map(|importer| importer.stack.as_str()).collect();
-            let outlook = if importers.is_empty() {
-                "is no longer imported, so the next deploy removes it".to_owned()
-            } else {
-                format!("is kept until you remove its import from {}", importers.join(", "))
-            };
-            remarks.push(format!(
-                "the export `{}` of {key}, which was removed from the app, {outlook}",
-                export.export
-            ));
-        }
-        remarks
-    }
 }
 
 /// Returns an optional detail. If it could not be read, prints a note and returns the default, because the rest of the output is still
@@ -370,21 +231,4 @@ fn ignore_error_of_lost_record<T: Default>(
         Err(error) if names_lost_record(&error.message) && !terminal.is_verbose() => Ok(T::default()),
         result => result,
     }
-}
-
-fn json_row_of_lost(LossReport { key, problem, .. }: &LossReport) -> Value {
-    json!({ "stack": key.stack, "region": key.region, "state": RECORD_LOST, "changed": null, "recordProblem": problem })
-}
-
-/// Names the stacks that a deploy has not finished, and the command that undoes the deploy (`way_back`) if there is one.
-fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
-    let unfinished: Vec<String> = deploy.unfinished.iter().map(|key| key.stack.to_string()).collect();
-    let way_back = deploy.way_back.clone().map(|way| show::way_back_with_short_run_id(way).advice());
-    format!(
-        "the run `{}`{} did not finish deploying {}. To finish it, deploy again{}",
-        show::short_run_id(&deploy.run),
-        deploy.claims.as_suffix(),
-        abridged(&unfinished, MAX_NAMES_IN_LINE, ", "),
-        way_back.map(|advice| format!("; {advice}")).unwrap_or_default()
-    )
 }
