@@ -7,34 +7,41 @@
 //! 3. Each CloudFormation stack gets the app's template.
 //!
 //! The same command continues a release that was interrupted. Start reading at `release_stacks`.
+//!
+//! The parts are:
+//!
+//! - `summary` words the side effects, the question and the obstacles.
+//! - `references` finds the imports between the released stacks and those that stay with cdkd.
+//! - `forget` prepares the destroys of step 2.
+//! - `finish` is step 3.
+//! - `single_resources` carries out `--resource`.
 
 mod finish;
+mod forget;
+mod references;
+mod single_resources;
 mod summary;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use cdkd_client::DeployedResource;
-use cdkd_client::{Client, Consumer, Error, InCloudFormation, Machine, Result};
+use cdkd_client::{Client, Error, InCloudFormation, Machine, Result};
+use cdkd_core::Code;
 use cdkd_core::address::StackPath;
-use cdkd_core::input::execution::{StartDeploy, StartDestroy};
-use cdkd_core::input::options::Options;
+use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::root_stack_of;
-use cdkd_core::release::{ACCEPTED_BY, Deployed as DeployedMetadata, HandBack};
-use cdkd_core::run::guards::rules::saved_plan_rule_in_words;
+use cdkd_core::release::HandBack;
 use cdkd_core::state::Record;
-use cdkd_core::{Code, NextCommand};
 use clap::Args;
 use serde_json::json;
 
 use self::finish::finish_all;
+use self::references::{refuse_or_warn_of_consumers, refuse_remaining_producers, remaining_consumers};
 use self::summary::Summary;
 use crate::account::connect;
 use crate::config::Config;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
-use crate::deploy::saved_plans;
-use crate::deployed::{Deployed, Existing, resources_of};
-use crate::migrate::adopt::{Confirmation, plan_and_run};
+use crate::deployed::Deployed;
 use crate::screen::follow::follow;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
@@ -212,105 +219,6 @@ impl Release {
         }
         Ok(Draft { plans, planned_records, stacks_to_forget, obstacles })
     }
-
-    /// Returns the inputs of the destroys that make cdkd forget the stacks, and fails if the installation's rules
-    /// forbid one. There is more than one destroy only if a stack name exists in several regions.
-    async fn prepare_destroys(
-        &self,
-        client: &Client,
-        stacks: &Dependencies,
-        destroy_input: &StartDestroy,
-        terminal: &Terminal,
-    ) -> Result<Vec<StartDestroy>> {
-        // The stacks are split into runs as `destroy` splits them: by region, if one of their names is also deployed in
-        // another region. Stacks of one region form one run anyway, so the list of all stacks is not needed for them.
-        let mut all_recorded_stacks = BTreeSet::new();
-        if self.region.is_none() {
-            all_recorded_stacks.extend(client.stacks().await?.into_iter().map(|stack| stack.key));
-        }
-        let stacks_per_run =
-            Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record: all_recorded_stacks }
-                .into_destroy_runs();
-        if stacks_per_run.len() > 1 && self.plan.is_some() {
-            let message = "`--plan` works in one region at a time, and these stacks are in several regions";
-            return Err(Error::with_code(Code::AmbiguousStack, message)
-                .hint("add `--region`, and run the command once for each region"));
-        }
-
-        let mut runs = Vec::new();
-        for NamedStacks { stacks, region } in stacks_per_run {
-            let mut run = StartDestroy { stacks, region, ..destroy_input.clone() };
-            if let Some(id) = Box::pin(check_rules(client, &run, terminal)).await? {
-                self.check_saved_plan(&run, &id, terminal)?;
-                run.plan_id = Some(id);
-            }
-            runs.push(run);
-        }
-        Ok(runs)
-    }
-
-    /// Handles a destroy that the installation allows only through the saved plan `id`.
-    ///
-    /// A dry run prints the id. A real release goes on only if a person can be asked, as `release_stacks` does next.
-    /// Otherwise it fails, and the hint is the command with `--plan`.
-    fn check_saved_plan(&self, run: &StartDestroy, id: &str, terminal: &Terminal) -> Result<()> {
-        let message = saved_plan_rule_in_words(&run.stacks);
-        if self.dry_run {
-            terminal.print(&format!("{message}: add `--plan {id}` to the command"));
-        } else if !saved_plans::can_be_confirmed(self.yes, terminal) {
-            let mut command =
-                NextCommand::release_named(self.stacks.iter().map(String::as_str), run.region.as_deref());
-            if self.alone {
-                command = command.alone();
-            }
-            for name in &self.recreate {
-                command = command.recreating(name);
-            }
-            return Err(saved_plans::refusal(&message, command.without_question(), Some(id)));
-        }
-        Ok(())
-    }
-
-    /// Stops managing single resources, which stay in AWS. The rest of their stacks is deployed again unchanged.
-    async fn forget_resources(self, client: Client, config: &Config, terminal: &Terminal) -> Result<()> {
-        let has_paths = self.resources.iter().any(|name| name.contains('/'));
-        let deployed_resources = if has_paths {
-            resources_of(&client, &self.stacks, self.region.as_deref()).await
-        } else {
-            Vec::new()
-        };
-        refuse_shared_logical_ids(&self.resources, &deployed_resources)?;
-
-        // A name that is no construct path is passed on as it is, because a physical id may contain slashes too.
-        let id_for_name = |name: &String| {
-            let found = deployed_resources.iter().find(|resource| resource.path.as_ref() == Some(name));
-            found.map_or(name.clone(), |resource| resource.address().logical_id().into())
-        };
-        let input = StartDeploy {
-            redeploy: true,
-            stacks: self.stacks.clone(),
-            region: self.region.clone(),
-            forget: self.resources.iter().map(id_for_name).collect(),
-            options: Options { dry_run: self.dry_run, ..Options::default() },
-            started_by: show::caller_name(&client.caller).to_owned(),
-            ..StartDeploy::default()
-        };
-        let question = format!("Leave {} in AWS, no longer managed by cdkd?", self.resources.join(", "));
-        let confirmation =
-            Confirmation { question: &question, has_yes_flag: self.yes, confirmed_drift: None };
-        let outcome = Box::pin(plan_and_run(&client, &input.into(), confirmation, config, terminal)).await;
-        outcome.map_err(|error| {
-            // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
-            if error.is(Code::StackHasActiveImportsError) {
-                error.hint(
-                    "remove the `Fn::ImportValue` from the importing stacks and deploy them, or destroy \
-                    them; then run this again",
-                )
-            } else {
-                error
-            }
-        })
-    }
 }
 
 /// Fails if a stack's state records have changed since the plans were made, because CloudFormation has then imported an outdated stack.
@@ -326,30 +234,6 @@ async fn refuse_if_deployed_meanwhile(
                 "the release is not finished: somebody deployed {key} with cdkd while CloudFormation was importing its resources"
             );
             return Err(Error::with_code(Code::CannotRelease, message).hint("run the same command again"));
-        }
-    }
-    Ok(())
-}
-
-/// Fails if a resource in `named_paths` shares its logical id with a resource that is not named. For example, the
-/// stacks `Api` and `Web` both have a bucket `Files`, and the user names only `Api/Files`. The run gets only the
-/// logical id, and applies it to all its stacks, so it would forget both buckets.
-fn refuse_shared_logical_ids(named_paths: &[String], deployed_resources: &[DeployedResource]) -> Result<()> {
-    let is_named =
-        |resource: &DeployedResource| resource.path.as_ref().is_some_and(|path| named_paths.contains(path));
-
-    for named_resource in deployed_resources.iter().filter(|resource| is_named(resource)) {
-        let logical_id = named_resource.address().logical_id();
-        for other in deployed_resources {
-            if other.address().logical_id() == logical_id && !is_named(other) {
-                let message = format!(
-                    "`{}` cannot be released alone, because `{}` has the same logical id",
-                    named_resource.name(),
-                    other.name()
-                );
-                return Err(Error::with_code(Code::InvalidInput, message)
-                    .hint("release both, with one `--resource` for each; or first change the logical id of one of them, and deploy"));
-            }
         }
     }
     Ok(())
@@ -394,125 +278,4 @@ async fn refuse_lost_records_and_copies(client: &Client, keys: &[RecordKey]) -> 
         Some(copy) => Err(Error::with_code(Code::CannotRelease, copy.message()).hint(copy.hint())),
         None => Ok(()),
     }
-}
-
-/// Checks the installation's rules with a dry run of the destroy, and fails if they forbid it. Returns the id of a
-/// saved plan if the rules require one. The dry run is skipped if the installation has no such rules.
-async fn check_rules(
-    client: &Client,
-    destroy_input: &StartDestroy,
-    terminal: &Terminal,
-) -> Result<Option<String>> {
-    let parameters =
-        client.installation().await?.map(|installation| installation.parameters).unwrap_or_default();
-    let is_set = |name: &str| parameters.get(name).is_some_and(|value| !value.is_empty());
-    let has_rules = is_set("SavedPlanStacks") || is_set("ReviewFunction");
-    if destroy_input.stacks.is_empty() || !has_rules {
-        return Ok(None);
-    }
-    let execution = client
-        .start(Machine::Destroy, &json!(StartDestroy { dry_run: true, ..destroy_input.clone() }))
-        .await?;
-    let planned = follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()?;
-
-    // Only two refusals count here: that of a rule, and that of an id in `--plan` that no longer matches. All others
-    // are ignored.
-    for refusal in &planned.view.destroy.refusals {
-        if refusal.code == Code::RefusedByRule.name() || refusal.code == Code::PlanOutdated.name() {
-            return Err(refusal.clone().into());
-        }
-    }
-    Ok(planned.plan_id().map(str::to_owned))
-}
-
-/// Returns the stacks that import from the released stacks, and that stay with cdkd. `all_released` are the stacks of the release, and
-/// `not_yet_forgotten` those among them that cdkd has not forgotten yet.
-async fn remaining_consumers(
-    client: &Client,
-    not_yet_forgotten: impl Iterator<Item = &RecordKey>,
-    all_released: &[RecordKey],
-) -> Result<Vec<String>> {
-    let mut remaining_consumers = BTreeSet::new();
-    for key in not_yet_forgotten {
-        let (consumers, _) = client.consumers(key).await?;
-        for Consumer { stack, region, .. } in consumers {
-            // A consumer without a state record belongs to CloudFormation, and keeps importing as before.
-            let record = client.record(&RecordKey::parse(&stack, &region)?).await;
-            let is_managed_by_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
-
-            // A nested stack, such as `Api~Network`, is released with its root stack.
-            let (root_stack, _) = StackPath::split_stack_name(&stack);
-            let is_released_too = all_released
-                .iter()
-                .any(|key| key.stack.as_str() == root_stack && key.region.as_str() == region);
-            if is_managed_by_cdkd && !is_released_too {
-                remaining_consumers.insert(root_stack.to_owned());
-            }
-        }
-    }
-    Ok(remaining_consumers.into_iter().collect())
-}
-
-/// Refuses a release while `remaining_consumers` import from the released stacks. With `--alone`, it only warns.
-fn refuse_or_warn_of_consumers(
-    remaining_consumers: &[String],
-    alone: bool,
-    terminal: &Terminal,
-) -> Result<()> {
-    if remaining_consumers.is_empty() {
-        return Ok(());
-    }
-    let message = format!(
-        "these stacks import from the stacks that you are releasing: {}",
-        remaining_consumers.join(", ")
-    );
-    if alone {
-        terminal.announce(&format!(
-            "{message}. They stay with cdkd. CloudFormation will not know of their imports, so it will \
-             not stop you from changing or deleting the exports that they use. To have it refuse that, \
-             deploy each importing stack with `stack.addMetadata('cdkd:proxy-stack', {{ imports: true \
-             }})`."
-        ));
-        return Ok(());
-    }
-    let hint = format!(
-        "release them together: add {} to the command. Or add `--alone`, so that they stay with cdkd \
-         and import from CloudFormation",
-        remaining_consumers.join(" ")
-    );
-    Err(cdkd_core::Error::new(Code::StackHasActiveImportsError, message)
-        .hint(hint)
-        .detail(ACCEPTED_BY, "--alone")
-        .into())
-}
-
-/// Refuses to release stacks that import from others that stay with cdkd, because CloudFormation would not find the exports.
-async fn refuse_remaining_producers(
-    client: &Client,
-    plans: impl Iterator<Item = &HandBack>,
-    all_released: &[RecordKey],
-) -> Result<()> {
-    // The metadata of an import template lists the stacks from which the stack imports values (`needs`).
-    let metadata = plans.filter_map(|plan| DeployedMetadata::from_template(&plan.template));
-    let producers: BTreeSet<RecordKey> = metadata.flat_map(|metadata| metadata.needs).collect();
-    for producer in producers.iter().filter(|producer| !all_released.contains(producer)) {
-        match client.record(producer).await {
-            // The producer is already a CloudFormation stack.
-            Err(error) if error.is(Code::StackNotFound) => {}
-            Err(error) => return Err(error),
-            Ok(_) => {
-                let message = format!(
-                    "the stacks that you are releasing import from {producer}, which would stay with cdkd, so CloudFormation \
-                     would not find its exports"
-                );
-                let hint = if all_released.iter().any(|key| key.region == producer.region) {
-                    format!("release them together: add {} to the command", producer.stack)
-                } else {
-                    format!("release it first: {}", NextCommand::release([producer]))
-                };
-                return Err(Error::with_code(Code::CannotRelease, message).hint(hint));
-            }
-        }
-    }
-    Ok(())
 }
