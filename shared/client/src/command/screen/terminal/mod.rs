@@ -1,28 +1,36 @@
 //! All output and questions of `cdkdctl` go through [`Terminal`].
 //!
 //! Results go to the standard output. Progress and questions go to the standard error, except that `--ci` sends progress to the standard
-//! output. Text may come from an app or from AWS, so control characters and the commands of CI runners are escaped before it is printed.
+//! output.
 //!
 //! The methods whose names begin with `print` write results. These write progress:
 //!
 //! - `announce` and `warn` always do.
 //! - `note` and `row` do unless `--quiet` or `--json` is given, and `detail` does only with `--verbose`.
 //! - `status` sets the live display at the bottom of an interactive terminal.
+//!
+//! The parts are:
+//!
+//! - `style` colors, escapes and fits text.
+//! - `errors` prints errors.
+//! - `questions` asks the user.
 
-use std::env;
+mod errors;
+mod questions;
+mod style;
+
 use std::io::{self, IsTerminal as _, Write as _};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use cdkd_client::{Error, Result};
-use cdkd_core::text::COMMANDS_OF_RUNNERS;
-use cdkd_core::text::{between_words, escape, is_unprintable};
 use cdkd_core::timestamp::Timestamp;
-use cdkd_core::{Code, NextCommand};
-use console::{Term, truncate_str};
+use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
+pub use self::questions::is_yes;
+pub use self::style::{Color, table};
+use self::style::{OutputStyle, is_dumb};
 use crate::config::Config;
 use crate::screen::account_flags::AccountFlags;
 use crate::screen::show;
@@ -32,20 +40,6 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The initial time between two log lines about hashing or uploading, when there is no live display.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Placeholder characters for colors, each with its SGR code. The code 0 resets the color.
-///
-/// A text from an app or from AWS may contain escape sequences, and `render` makes all of them harmless. So `paint`
-/// cannot insert real escape sequences. It inserts these placeholders, and `render` turns them into colors. Unicode
-/// reserves the characters for internal use (The Unicode Standard, section 23.7, "Noncharacters").
-const COLOR_PLACEHOLDERS: [(char, u8); 6] = [
-    ('\u{fdd0}', 0),
-    ('\u{fdd1}', 1),
-    ('\u{fdd2}', 31),
-    ('\u{fdd3}', 32),
-    ('\u{fdd4}', 33),
-    ('\u{fdd5}', 90),
-];
 
 #[derive(Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
@@ -71,124 +65,6 @@ pub struct Terminal {
     /// Whether an error has pointed to `cdkdctl explain`. All copies of a terminal share this.
     has_pointed_to_explain: Arc<AtomicBool>,
     account_flags: AccountFlags,
-}
-
-/// How text is written to the standard output or the standard error.
-#[derive(Clone, Copy, Debug, Default)]
-struct OutputStyle {
-    has_colors: bool,
-    /// The width of the terminal in columns. It is `None` for a file or a pipe, where lines are neither broken nor cut.
-    width: Option<usize>,
-}
-
-/// A color of a terminal (ECMA-48, "SGR").
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Color {
-    Bold = 1,
-    Red = 31,
-    Green = 32,
-    Yellow = 33,
-    Gray = 90,
-}
-
-impl Color {
-    /// Puts the placeholder of this color before a text, and that of the code 0, which resets the color, after it.
-    fn paint(self, text: &str) -> String {
-        let placeholder_of = |wanted: u8| {
-            COLOR_PLACEHOLDERS
-                .iter()
-                .filter(|(_, code)| *code == wanted)
-                .map(|(placeholder, _)| placeholder)
-                .collect::<String>()
-        };
-        format!("{}{text}{}", placeholder_of(self as u8), placeholder_of(0))
-    }
-}
-
-impl OutputStyle {
-    /// Follows <https://no-color.org> and <https://bixense.com/clicolors>.
-    fn detect(output: &Term, no_color: bool) -> Self {
-        let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty() && value != "0");
-        let forbids_colors = no_color || is_set("NO_COLOR");
-        let supports_colors = output.is_term() && !is_dumb();
-        Self {
-            has_colors: !forbids_colors && (supports_colors || is_set("CLICOLOR_FORCE")),
-            width: output.size_checked().map(|(_, columns)| usize::from(columns)),
-        }
-    }
-
-    fn paint(self, color: Color, text: &str) -> String {
-        if self.has_colors { color.paint(text) } else { text.to_owned() }
-    }
-
-    /// Cuts off what is too long for a line.
-    fn cut(self, line: &str) -> String {
-        truncate_str(&self.render(line), self.width.unwrap_or(usize::MAX), "…").into_owned()
-    }
-
-    /// Returns a text as it is printed: with colors for its placeholders, and without commands for a CI runner. Control
-    /// characters are escaped as in JSON, so JSON output stays valid and keeps its meaning.
-    fn render(self, text: &str) -> String {
-        let text = escape_runner_commands(text);
-        if !text.contains(is_unprintable) {
-            return text;
-        }
-        text.chars().map(|character| self.render_character(character)).collect()
-    }
-
-    /// Turns the placeholder of a color into its escape sequence, and escapes any other unprintable character.
-    fn render_character(self, character: char) -> String {
-        let color = COLOR_PLACEHOLDERS.into_iter().find(|(placeholder, _)| *placeholder == character);
-        match color {
-            Some((_, code)) if self.has_colors => format!("\x1b[{code}m"),
-            _ if is_unprintable(character) => escape(character),
-            _ => character.to_string(),
-        }
-    }
-
-    /// Makes prose fit a terminal: run ids are shortened, and lines break between words. Prose for a file or a pipe is
-    /// returned unchanged.
-    fn fit(self, prose: &str) -> String {
-        let Some(width) = self.width else { return prose.to_owned() };
-
-        let mut lines = Vec::new();
-        for line in show::with_short_runs(prose).lines() {
-            let words = line.trim_start_matches(' ');
-            let indent = " ".repeat(line.len() - words.len());
-            let continuation_indent = format!("{indent}  ");
-            lines.push(textwrap::fill(
-                words,
-                between_words(width).initial_indent(&indent).subsequent_indent(&continuation_indent),
-            ));
-        }
-        lines.join("\n")
-    }
-
-    /// Aligns as many columns as fit into a line. The remaining cells of each row are printed below it.
-    fn fit_table(self, rows: &[Vec<String>]) -> String {
-        let Some(width) = self.width else { return table(rows) };
-        let table_of_first_columns = |columns: usize| {
-            let leading_cells: Vec<Vec<String>> =
-                rows.iter().map(|row| row.iter().take(columns).cloned().collect()).collect();
-            table(&leading_cells)
-        };
-        let fits = |columns: &usize| {
-            table_of_first_columns(*columns).lines().all(|line| line.chars().count() <= width)
-        };
-        let total_columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-        let columns = (1..=total_columns).rev().find(fits).unwrap_or(1);
-
-        let mut text = String::new();
-        for (aligned_line, row) in table_of_first_columns(columns).lines().zip(rows) {
-            text.extend([aligned_line, "\n"]);
-            let overflowing_cells: Vec<&str> =
-                row.iter().skip(columns).map(String::as_str).filter(|cell| !cell.is_empty()).collect();
-            if !overflowing_cells.is_empty() {
-                text.extend([self.fit(&format!("    {}", overflowing_cells.join("  "))).as_str(), "\n"]);
-            }
-        }
-        text
-    }
 }
 
 impl Terminal {
@@ -444,133 +320,11 @@ impl Terminal {
             None => print(),
         }
     }
-
-    /// Prints an error to the standard error.
-    pub fn show_error(&self, error: &Error) {
-        self.clear();
-        print_to_standard_error(&self.progress_style.render(&self.format_error(error)));
-    }
-
-    /// Prints the error of a run as a result of the command.
-    pub fn print_error(&self, error: &Error) {
-        self.print(&format!("\n{}", self.with_style_of_results().format_error(error)));
-    }
-
-    /// Formats an error with its hint and its further failures.
-    fn format_error(&self, error: &Error) -> String {
-        let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
-        lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
-        let code = Code::ALL.iter().find(|code| code.name() == error.code);
-        let hint = error.hint.as_deref().or_else(|| code?.default_hint());
-        lines.extend(hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
-        // If the rollback after the failure has failed too, its error is in the detail `rollback`.
-        if let Some(rollback_error) = error.details.get("rollback") {
-            if let Some(why) = rollback_error["message"].as_str() {
-                lines.push(format!("The rollback failed too: {why}"));
-            }
-            if let Some(hint) = rollback_error["hint"].as_str() {
-                lines.push(format!("{}: {hint}", self.paint(Color::Yellow, "hint")));
-            }
-        }
-        lines.extend(error.other_failures().map(str::to_owned));
-
-        let has_explain_page = code.is_some();
-        let already_mentions_explain = lines.iter().any(|line| line.contains("cdkdctl explain"));
-        // A command such as `watch` may print many errors, so only the first gets the pointer to `explain`.
-        // `NotConfirmed` never gets it.
-        if has_explain_page && !error.is(Code::NotConfirmed) {
-            let has_pointed_before = self.has_pointed_to_explain.swap(true, Ordering::Relaxed);
-            if !has_pointed_before && !already_mentions_explain {
-                lines.push(
-                    self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))),
-                );
-            }
-        }
-
-        lines
-            .iter()
-            .map(|line| self.progress_style.fit(&self.with_account_flags(line)))
-            .collect::<Vec<_>>()
-            .join("\n")
-    }
-
-    /// Asks a question, and returns the response.
-    pub fn ask(&self, question: &str) -> Result<String> {
-        let failed = |error: io::Error| {
-            Error::with_code(Code::FileUnusable, format!("could not ask a question on the terminal: {error}"))
-        };
-        self.clear();
-        let question = self.progress_style.render(self.progress_style.fit(question).trim_end());
-        write!(io::stderr(), "{question} ").map_err(failed)?;
-        io::stderr().flush().map_err(failed)?;
-        let mut response = String::new();
-        io::stdin().read_line(&mut response).map_err(failed)?;
-        Ok(response.trim().to_owned())
-    }
-
-    /// Asks a yes-or-no question, and returns whether the answer is yes. It asks whenever the standard input is a
-    /// terminal, even if `can_ask` is false because the output is redirected.
-    ///
-    /// # Errors
-    /// Fails with `NotConfirmed` if the standard input is no terminal.
-    pub fn confirm(&self, question: &str) -> Result<bool> {
-        if !io::stdin().is_terminal() {
-            let error = Error::with_code(
-                Code::NotConfirmed,
-                "this command needs a confirmation, but there is no terminal to prompt on",
-            );
-            return Err(error.hint("add `--yes`"));
-        }
-        let is_confirmed = is_yes(&self.ask(&format!("{question} [y/N] "))?);
-        if !is_confirmed {
-            self.note("Cancelled.");
-        }
-        Ok(is_confirmed)
-    }
-}
-
-pub fn is_yes(response: &str) -> bool {
-    ["y", "yes"].contains(&response.to_lowercase().as_str())
-}
-
-/// Whether the terminal knows neither colors nor how to move its cursor.
-fn is_dumb() -> bool {
-    env::var_os("TERM").is_some_and(|name| name == "dumb")
 }
 
 /// Unlike `eprintln!`, this does not panic after a reader such as `head` has closed the pipe.
 fn print_to_standard_error(line: &str) {
     writeln!(io::stderr(), "{line}").unwrap_or_default();
-}
-
-/// Escapes what the runner of a pipeline would take for a command. GitHub Actions obeys a line that begins with `::`,
-/// such as `::error::`. Markers such as `##vso[` of Azure Pipelines work anywhere in a line.
-fn escape_runner_commands(text: &str) -> String {
-    let escape_leading_colons = |line: &str| {
-        let is_command = line.trim_start().starts_with("::");
-        if is_command { line.replacen(':', &escape(':'), 1) } else { line.to_owned() }
-    };
-    let mut text: String = text.split_inclusive('\n').map(escape_leading_colons).collect();
-    for marker in COMMANDS_OF_RUNNERS {
-        text = text.replace(marker, &marker.replace('[', &escape('[')));
-    }
-    text
-}
-
-/// Aligns the cells of a table. The last one of a row may have any length.
-pub fn table(rows: &[Vec<String>]) -> String {
-    let width_of_column =
-        |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
-    let line = |row: &Vec<String>| {
-        let last = row.len().saturating_sub(1);
-        let cells = row.iter().enumerate().map(|(column, cell)| {
-            let cell = cell.replace('\n', "\\n");
-            let width = if column == last { 0 } else { width_of_column(column).unwrap_or(0) };
-            format!("{cell:width$}")
-        });
-        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
 }
 
 /// Formats a time in ISO 8601.
@@ -602,53 +356,5 @@ mod tests {
         for (seconds, expected) in table {
             assert_eq!(format_duration(Duration::from_secs(seconds)), expected);
         }
-    }
-
-    #[test]
-    fn a_table_that_is_too_wide_goes_on_below_each_row() {
-        let row = |cells: [&str; 4]| cells.map(str::to_owned).to_vec();
-        let rows =
-            [row(["a1", "Web", "deploy, current", "update Queue, update Topic"]), row(["b22", "Db", "", ""])];
-
-        let terminal = OutputStyle { has_colors: false, width: Some(24) };
-        assert_eq!(
-            terminal.fit_table(&rows),
-            "a1   Web\n    deploy, current\n      update Queue,\n      update Topic\nb22  Db\n"
-        );
-        assert_eq!(OutputStyle { width: Some(80), ..terminal }.fit_table(&rows), table(&rows));
-        assert_eq!(OutputStyle::default().fit_table(&rows), table(&rows));
-    }
-
-    #[test]
-    fn only_the_first_error_points_to_explain() {
-        let terminal = Terminal::plain();
-        let error = Error::with_code(Code::StackLocked, "the stack is locked");
-        let shown =
-            [terminal.format_error(&error), terminal.with_style_of_results().format_error(&error)].concat();
-        assert_eq!(shown.matches("cdkdctl explain").count(), 1, "{shown}");
-    }
-
-    #[test]
-    fn sentences_break_between_words_on_terminals_only() {
-        let sentence = "hint: read \u{1b}[31mthe-page-of\u{1b}[0m it";
-        let terminal = OutputStyle { has_colors: true, width: Some(13) };
-        assert_eq!(terminal.fit(sentence), "hint: read\n  \u{1b}[31mthe-page-of\u{1b}[0m\n  it");
-        assert_eq!(OutputStyle::default().fit(sentence), sentence);
-    }
-
-    #[test]
-    fn no_text_is_a_command_for_the_runner_of_a_pipeline() {
-        let text = "AWS::S3::Bucket\n  ::error::no\na ##[error]b";
-        assert_eq!(
-            OutputStyle::default().render(text),
-            "AWS::S3::Bucket\n  \\u003a:error::no\na ##\\u005berror]b"
-        );
-    }
-
-    #[test]
-    fn only_the_colors_of_the_command_reach_the_terminal() {
-        let style = OutputStyle { has_colors: true, width: None };
-        let text = style.paint(Color::Red, "a\x1b]0;b\x07\rc\u{9b}\u{202e}\n");
-        assert_eq!(style.render(&text), "\x1b[31ma\\u001b]0;b\\u0007\\u000dc\\u009b\\u202e\n\x1b[0m");
     }
 }

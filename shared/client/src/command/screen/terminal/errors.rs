@@ -1,0 +1,73 @@
+//! Prints an error with its hint and its further failures. Start at `Terminal::show_error`.
+
+use std::sync::atomic::Ordering;
+
+use cdkd_client::Error;
+use cdkd_core::{Code, NextCommand};
+
+use super::{Color, Terminal, print_to_standard_error};
+
+impl Terminal {
+    /// Prints an error to the standard error.
+    pub fn show_error(&self, error: &Error) {
+        self.clear();
+        print_to_standard_error(&self.progress_style.render(&self.format_error(error)));
+    }
+
+    /// Prints the error of a run as a result of the command.
+    pub fn print_error(&self, error: &Error) {
+        self.print(&format!("\n{}", self.with_style_of_results().format_error(error)));
+    }
+
+    /// Formats an error with its hint and its further failures.
+    fn format_error(&self, error: &Error) -> String {
+        let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
+        lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
+        let code = Code::ALL.iter().find(|code| code.name() == error.code);
+        let hint = error.hint.as_deref().or_else(|| code?.default_hint());
+        lines.extend(hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        // If the rollback after the failure has failed too, its error is in the detail `rollback`.
+        if let Some(rollback_error) = error.details.get("rollback") {
+            if let Some(why) = rollback_error["message"].as_str() {
+                lines.push(format!("The rollback failed too: {why}"));
+            }
+            if let Some(hint) = rollback_error["hint"].as_str() {
+                lines.push(format!("{}: {hint}", self.paint(Color::Yellow, "hint")));
+            }
+        }
+        lines.extend(error.other_failures().map(str::to_owned));
+
+        let has_explain_page = code.is_some();
+        let already_mentions_explain = lines.iter().any(|line| line.contains("cdkdctl explain"));
+        // A command such as `watch` may print many errors, so only the first gets the pointer to `explain`.
+        // `NotConfirmed` never gets it.
+        if has_explain_page && !error.is(Code::NotConfirmed) {
+            let has_pointed_before = self.has_pointed_to_explain.swap(true, Ordering::Relaxed);
+            if !has_pointed_before && !already_mentions_explain {
+                lines.push(
+                    self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))),
+                );
+            }
+        }
+
+        lines
+            .iter()
+            .map(|line| self.progress_style.fit(&self.with_account_flags(line)))
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_error_points_to_explain() {
+        let terminal = Terminal::plain();
+        let error = Error::with_code(Code::StackLocked, "the stack is locked");
+        let shown =
+            [terminal.format_error(&error), terminal.with_style_of_results().format_error(&error)].concat();
+        assert_eq!(shown.matches("cdkdctl explain").count(), 1, "{shown}");
+    }
+}
