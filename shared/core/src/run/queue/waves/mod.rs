@@ -13,17 +13,21 @@
 //!
 //! A *row* is the summary of a stack for the result of the run. The *id* of a stack has the form `Api/us-east-1`. The
 //! *levels* are the stacks grouped in their order: producers first in a deploy, and consumers first in a destroy.
+//!
+//! This file has the queue and the progress of its stacks. Its parts are:
+//!
+//! - `payloads` creates the queue, and moves the lists into and out of payloads.
+//! - `next_wave` picks the stacks of a wave.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod next_wave;
+mod payloads;
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::run::documents::alarms::Interrupted;
-use crate::run::documents::config::StackOfLevel;
 use crate::run::documents::result::{Outcome, StackSummary};
 use crate::run::{Document as _, StackRef, document, id_in_run};
 
@@ -33,9 +37,6 @@ pub const MOST_STACKS: usize = 1000;
 pub const MOST_ADOPTED: usize = 400;
 /// The most stacks of a wave, and of a run that needs no waves.
 pub const STACKS_PER_WAVE: usize = 100;
-/// The most bytes for the `levels` (the ordered stacks) of a run without waves. The state machine's variables hold
-/// them several times.
-const MOST_BYTES_OF_LEVELS: usize = 70_000;
 /// The most bytes for the stacks of a wave, and for the summaries in the output of an execution.
 const MOST_BYTES_OF_STACKS: usize = 100_000;
 
@@ -189,104 +190,7 @@ pub struct StackEnd {
     pub row: Option<StackSummary>,
 }
 
-/// What `begin` says about a stack.
-#[derive(Deserialize)]
-struct LockedStack {
-    r#ref: StackRef,
-    #[serde(default)]
-    rank: usize,
-    #[serde(default)]
-    users: Vec<String>,
-}
-
 impl WaveQueue {
-    /// Creates the queue from a response that has the `levels` of a run. Returns `None` for any other response, and for
-    /// a run that is small enough to do without waves: its stacks fit into one wave, and its `levels` into the
-    /// variables of the state machine.
-    pub fn from_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
-        let Some(levels) = response.get("levels") else { return Ok(None) };
-        let stack_count = count_stacks(levels);
-        check_size(stack_count, MOST_STACKS)?;
-        // A run that only publishes assets has no steps for single stacks, so it needs no wave for them.
-        let has_few_stacks = stack_count <= per_wave || response["publishOnly"] == true;
-        if has_few_stacks && json_size(levels) <= MOST_BYTES_OF_LEVELS {
-            return Ok(None);
-        }
-
-        let mut stacks = IndexMap::new();
-        for level in parse::<Vec<Vec<StackOfLevel>>>(levels)? {
-            for StackOfLevel { stack, region, needs } in level {
-                let key = RecordKey::new(stack, region);
-                stacks.insert(id_in_run(&key), Entry::new(&key, needs));
-            }
-        }
-        Ok(Some(Self { execution: execution.to_owned(), stacks, publish: Vec::new(), pass: None }))
-    }
-
-    /// Fills the lists `stacks` and `rows` of a payload, if it has them. Its field `which` may select a subset of the stacks.
-    /// `statemachine/contracts.md` describes these fields, and those that `take_lists_from` reads.
-    pub fn fill_payload(&self, payload: &mut Value) {
-        let refs_where = |is_selected: fn(&Entry) -> bool| -> Value {
-            self.stacks.values().filter(|entry| is_selected(entry)).map(|entry| json!(entry.r#ref)).collect()
-        };
-        if payload.get("stacks").is_some() {
-            // `unchanged` is asked for before any wave, when only the unchanged stacks have a row.
-            payload["stacks"] = match payload["which"].as_str() {
-                Some("publish") => json!(self.publish),
-                Some("unchanged") => refs_where(|entry| entry.row.is_some()),
-                Some("notStarted") => refs_where(|entry| entry.row.is_none()),
-                _ => refs_where(|_| true),
-            };
-        }
-
-        if let Some(rows) = payload.get_mut("rows") {
-            *rows = self.stacks.values().map(|entry| json!(entry.summary())).collect();
-        }
-    }
-
-    /// Moves the lists of a response into the queue, so that the response is small enough for the state machine. The
-    /// state machine tests whether `publish` and `unchanged` are empty, so these two lists keep their first item.
-    pub fn take_lists_from(&mut self, response: &mut Value) -> Result<()> {
-        take_list(response, "levels");
-        for stack in take_list(response, "stacks") {
-            // `begin` returns each stack with its place in the order of the clean-up. Other steps return just its
-            // reference.
-            let LockedStack { r#ref, rank, users } = match stack.get("ref") {
-                Some(_) => parse(&stack)?,
-                None => LockedStack { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
-            };
-            let entry = self.entry_mut(&r#ref.key())?;
-            entry.r#ref = r#ref;
-            entry.rank = rank;
-            entry.users = users;
-        }
-
-        for stack in take_list_leaving_first(response, "publish") {
-            self.publish.push(parse(&stack)?);
-        }
-
-        for row in take_list_leaving_first(response, "unchanged") {
-            let row: StackSummary = parse(&row)?;
-            let entry = self.entry_mut(&row.key())?;
-            entry.row = Some(row);
-            entry.progress = Progress::Done;
-        }
-
-        // Unchanged stacks skip their steps. `needs` says for which stacks the others wait in their place.
-        if let Some(needs_by_stack) = response.as_object_mut().and_then(|fields| fields.shift_remove("needs"))
-        {
-            for (id, needs) in parse::<BTreeMap<String, Vec<String>>>(&needs_by_stack)? {
-                self.stacks.entry(id).and_modify(|entry| entry.needs = needs);
-            }
-        }
-
-        // The last step of a run returns the output of the whole execution as `answer`.
-        if let Some(output) = response.get_mut("answer") {
-            drop_excess_rows(output);
-        }
-        Ok(())
-    }
-
     /// Records how the stacks of the latest wave have ended. It has to be called before the next wave is picked,
     /// because it reads the results as those of the current pass.
     pub fn record_wave_results(&mut self, ends: Vec<StackEnd>) -> Result<()> {
@@ -318,166 +222,9 @@ impl WaveQueue {
         Ok(())
     }
 
-    /// Returns the next wave with its pass. The wave is empty if all stacks have finished. The pass `CleanUp` follows
-    /// `Deploy`, and `Undo` follows `Restore`.
-    pub fn next_wave(&mut self, pass: Pass, per_wave: usize) -> (Pass, Vec<Item>) {
-        let wave = self.next_wave_of(pass, per_wave);
-        match pass {
-            Pass::Deploy if wave.is_empty() => self.next_wave(Pass::CleanUp, per_wave),
-            Pass::Restore if wave.is_empty() => self.next_wave(Pass::Undo, per_wave),
-            _ => (pass, wave),
-        }
-    }
-
-    /// Returns the next wave of one pass. The wave is empty if all stacks have finished that pass.
-    pub fn next_wave_of(&mut self, pass: Pass, per_wave: usize) -> Vec<Item> {
-        // When a new pass begins, every stack gets another turn.
-        let previous_pass = self.pass.replace(pass);
-        if previous_pass != Some(pass) {
-            self.stacks.values_mut().for_each(|entry| entry.had_turn = false);
-        }
-
-        let mut wave = Vec::<Item>::new();
-        let mut wave_bytes = 0;
-        let dependents_by_stack = self.dependents();
-        for id in self.waiting_ids(pass) {
-            let dependents = dependents_by_stack.get(&id).map(Vec::as_slice).unwrap_or_default();
-            if let Some(item) = self.item_for(&id, pass, dependents, &wave) {
-                // The id is also added to the `followers` of each predecessor, with two quotes and a comma.
-                wave_bytes += json_size(&item) + item.after.len() * (id.len() + 3);
-                let is_too_large = wave_bytes > MOST_BYTES_OF_STACKS && !wave.is_empty();
-                if wave.len() >= per_wave || is_too_large {
-                    break;
-                }
-
-                for predecessor in wave.iter_mut().filter(|other| item.after.contains(&other.id)) {
-                    predecessor.followers.push(id.clone());
-                }
-                wave.push(item);
-            }
-
-            // A skipped stack has had its turn too, so that no later wave of this pass considers it again.
-            self.stacks[&id].had_turn = true;
-        }
-        wave
-    }
-
-    /// Returns the item with which a stack would join `wave`, or `None` if the stack is skipped because a predecessor
-    /// in an earlier wave has failed. `dependents` are the stacks that depend on it.
-    fn item_for(&self, id: &str, pass: Pass, dependents: &[String], wave: &[Item]) -> Option<Item> {
-        let entry = &self.stacks[id];
-        let predecessors = match pass {
-            Pass::Recover => &[][..],
-            Pass::Deploy | Pass::Restore => &entry.needs,
-            Pass::CleanUp => &entry.users,
-            Pass::Undo | Pass::Destroy => dependents,
-        };
-
-        // The state machine orders the stacks within a wave. Predecessors in earlier waves have ended, so their
-        // outcome is checked here.
-        let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
-            predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
-
-        // In a rollback or a clean-up, a stack starts even if a predecessor has failed. `is_needed` or `cleaned` then
-        // tells the stack not to delete anything.
-        let may_start = match pass {
-            Pass::Restore | Pass::Undo | Pass::CleanUp => true,
-            Pass::Recover | Pass::Deploy | Pass::Destroy => self.have_all_succeeded(&in_earlier_waves),
-        };
-        if !may_start {
-            return None;
-        }
-
-        Some(Item {
-            id: id.to_owned(),
-            r#ref: entry.r#ref.clone(),
-            after,
-            followers: Vec::new(),
-            cleaned: pass == Pass::CleanUp && self.may_delete(dependents, &in_earlier_waves),
-            is_needed: pass == Pass::Undo && self.may_any_use_new_values(&in_earlier_waves),
-        })
-    }
-
-    /// Whether a stack may delete: all stacks that depend on it are applied, and its users in earlier waves are cleaned
-    /// up.
-    fn may_delete(&self, dependents: &[String], earlier_users: &[String]) -> bool {
-        self.have_all_succeeded(dependents)
-            && earlier_users.iter().all(|id| self.progress_of(id) == Progress::Done)
-    }
-
-    /// Whether the deploy, or the destroy, of each of these stacks has succeeded. Its clean-up may still be open.
-    fn have_all_succeeded(&self, ids: &[String]) -> bool {
-        ids.iter()
-            .all(|id| matches!(self.progress_of(id), Progress::Held | Progress::Applied | Progress::Done))
-    }
-
-    fn may_any_use_new_values(&self, ids: &[String]) -> bool {
-        ids.iter().filter_map(|id| self.stacks.get(id)).any(Entry::may_use_new_values)
-    }
-
-    fn progress_of(&self, id: &str) -> Progress {
-        self.stacks.get(id).map_or(Progress::None, |entry| entry.progress)
-    }
-
-    /// Returns the ids of the stacks that wait for their turn in a pass, in their order.
-    fn waiting_ids(&self, pass: Pass) -> Vec<String> {
-        let mut waiting_stacks: Vec<_> =
-            self.stacks.iter().filter(|(_, entry)| !entry.had_turn && entry.takes_part_in(pass)).collect();
-        // `Undo` goes against the order of the deploy. `Destroy` need not, because its levels have the consumers first.
-        match pass {
-            Pass::Undo => waiting_stacks.reverse(),
-            Pass::CleanUp => waiting_stacks.sort_by_key(|(_, entry)| entry.rank),
-            Pass::Recover | Pass::Deploy | Pass::Restore | Pass::Destroy => {}
-        }
-        waiting_stacks.into_iter().map(|(id, _)| id.clone()).collect()
-    }
-
-    /// Maps each stack to the stacks that depend on it.
-    fn dependents(&self) -> BTreeMap<String, Vec<String>> {
-        let mut dependents = BTreeMap::<String, Vec<String>>::new();
-        for (id, entry) in &self.stacks {
-            for need in entry.needs.iter().collect::<BTreeSet<_>>() {
-                dependents.entry(need.clone()).or_default().push(id.clone());
-            }
-        }
-        dependents
-    }
-
     fn entry_mut(&mut self, key: &RecordKey) -> Result<&mut Entry> {
         let found = self.stacks.get_mut(&id_in_run(key));
         found.ok_or_else(|| crate::run::unknown_stack(key))
-    }
-}
-
-fn count_stacks(levels: &Value) -> usize {
-    let Some(levels) = levels.as_array() else { return 0 };
-    levels.iter().filter_map(Value::as_array).map(Vec::len).sum()
-}
-
-/// Returns the items of a list in a response, and leaves the list empty.
-fn take_list(response: &mut Value, field: &str) -> Vec<Value> {
-    let Some(Value::Array(items)) = response.get_mut(field) else { return Vec::new() };
-    std::mem::take(items)
-}
-
-/// Returns all items of a list in a response, and leaves a copy of the first one there.
-fn take_list_leaving_first(response: &mut Value, field: &str) -> Vec<Value> {
-    let Some(Value::Array(items)) = response.get_mut(field) else { return Vec::new() };
-    let only_first = items.iter().take(1).cloned().collect();
-    std::mem::replace(items, only_first)
-}
-
-/// Leaves the last summaries out of the output of an execution if they do not fit. `result.json` has them all.
-fn drop_excess_rows(output: &mut Value) {
-    let Some(Value::Array(rows)) = output.get_mut("stacks") else { return };
-    let count = rows.len();
-    let mut size = 0;
-    rows.retain(|row| {
-        size += json_size(row);
-        size <= MOST_BYTES_OF_STACKS
-    });
-    if rows.len() < count {
-        output["stackCount"] = json!(count);
     }
 }
 
@@ -485,14 +232,10 @@ fn json_size(value: &impl Serialize) -> usize {
     serde_json::to_vec(value).map_or(0, |text| text.len())
 }
 
-fn parse<'v, T: Deserialize<'v>>(value: &'v Value) -> Result<T> {
-    T::deserialize(value).map_err(|error| {
-        Error::new(Code::InternalError, format!("cdkd could not write its list of stacks: {error}"))
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     /// Returns the queue of stacks in this order, each with the positions of those that it needs.
