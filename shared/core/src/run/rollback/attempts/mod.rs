@@ -12,22 +12,25 @@
 //! `changes`. In contrast, `changed` has the stacks that the run has reached, and in which it has written a history
 //! entry. The `owner` of a run is a digest of its app, or of its caller if the app has no name.
 //!
-//! The field `before` of an entry says what the run has found: a *revision* (the templates and settings of an earlier
-//! deploy), no deployed stack (`New`), or a stack without a revision (`Other`).
+//! Start at [`Attempts::up_to`]. The parts of this module are:
+//!
+//! - `completion` decides whether a run is complete or confirmed.
+//! - `notices` tells the user which runs are undone, or why none is.
+
+mod completion;
+mod notices;
 
 use std::collections::BTreeSet;
 
+pub(super) use self::completion::{is_complete, is_confirmed, present_revision};
 use super::target::{NamedStacks, ReadRun};
-use super::way_back::{WayBack, imported_ids};
+use super::way_back::imported_ids;
 use crate::error::Error;
-use crate::input::options::OnDataLoss;
 use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
-use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
+use crate::run::documents::deploy_summary::DeploySummary;
 use crate::run::documents::history::StoredEntry;
-use crate::state::Record;
-use crate::text::{format_time, listed};
 
 /// Reads the documents of which the [`Log`] only has the keys.
 pub trait LogReader {
@@ -260,123 +263,6 @@ impl<'l> Attempts<'l> {
         (merged_run, merged_summary)
     }
 
-    /// Returns a notice if there is nothing to roll back, because each attempt has already undone its changes in the
-    /// named stacks. The notice says which deploy is live, and how to roll that back.
-    ///
-    /// The command in the notice names all stacks of that deploy, because rolling back only some would leave a state
-    /// that nobody has deployed.
-    ///
-    /// # Errors
-    /// Returns the errors of the reader.
-    pub async fn notice_if_nothing_to_undo<R: LogReader>(
-        &self,
-        named: &NamedStacks,
-        on_data_loss: OnDataLoss,
-        log: &'l Log,
-        reader: &R,
-    ) -> Result<Option<String>, R::Error> {
-        // If a change is still live in a named stack, there is something to roll back, and so no notice. Otherwise
-        // collect the other stacks with live changes.
-        let mut still_changed = BTreeSet::new();
-        for (run, _) in self.all() {
-            for RunEntry { stack, key, .. } in entries_of(run, log) {
-                let is_live =
-                    log.is_marked_complete(run) || !reader.read_entry(stack, key).await?.is_rolled_back;
-                if !is_live {
-                    continue;
-                }
-                if named.includes(stack) {
-                    return Ok(None);
-                }
-                still_changed.insert(stack.stack.to_string());
-            }
-        }
-
-        let failed = self.last_run();
-        let stacks: BTreeSet<RecordKey> =
-            self.all().flat_map(|(_, summary)| summary.keys()).filter(|key| named.includes(key)).collect();
-        if !still_changed.is_empty() {
-            let stack_names: Vec<String> = stacks.iter().map(|key| key.stack.to_string()).collect();
-            return Ok(Some(format!(
-                "there is nothing to undo in {}, but the changes of the failed deploy `{}` are still live in {}{}",
-                listed(&stack_names),
-                failed.name,
-                listed(&Vec::from_iter(still_changed)),
-                self.advice_to_roll_back(failed, on_data_loss, log, reader).await?
-            )));
-        }
-
-        // Everything was undone, so the last deploy before the attempts is live.
-        let Some(live) = self.preceding_deploy(&stacks, log) else { return Ok(None) };
-        Ok(Some(format!(
-            "the deploy `{}` was already rolled back, so the deploy `{}` of {}{} is live{}",
-            failed.name,
-            live.name,
-            format_time(live.at),
-            reader.read_summary(live).await?.claims.as_suffix(),
-            self.advice_to_roll_back(live, on_data_loss, log, reader).await?
-        )))
-    }
-
-    /// Returns the last run before the attempts that has changed one of `stacks`, unless that run is a rollback.
-    /// Redeploys are skipped.
-    fn preceding_deploy(&self, stacks: &BTreeSet<RecordKey>, log: &'l Log) -> Option<&'l LoggedRun> {
-        let mut runs_before_attempts =
-            log.runs.iter().filter(|run| run.at < self.first_run().at && run.kind != RunKind::Redeploy);
-        let run = runs_before_attempts.find(|run| !run.changed.is_disjoint(stacks))?;
-        run.is_deploy().then_some(run)
-    }
-
-    /// Returns a clause with the command that rolls back `run`, or an empty string if there is no such command.
-    ///
-    /// Later runs, other than these attempts, may have changed some stacks of `run`. A suggested rollback leaves such
-    /// stacks out. If the way back is a destroy and includes such a stack, nothing is suggested.
-    async fn advice_to_roll_back<R: LogReader>(
-        &self,
-        run: &LoggedRun,
-        on_data_loss: OnDataLoss,
-        log: &'l Log,
-        reader: &R,
-    ) -> Result<String, R::Error> {
-        let mut changed_since = BTreeSet::new();
-        for later in log.runs.iter().filter(|later| later.at > run.at && later.kind != RunKind::Redeploy) {
-            if !self.contains(later) {
-                changed_since.extend(&later.changed);
-            }
-        }
-
-        Ok(match WayBack::from_run(run, &NamedStacks::default(), log, reader).await? {
-            Some(WayBack::Rollback { mut stacks, before }) => {
-                stacks.retain(|key| !changed_since.contains(key));
-                if stacks.is_empty() {
-                    return Ok(String::new());
-                }
-
-                let summary = reader.read_summary(run).await?;
-                rollback_advice(&stacks, &before, &summary, on_data_loss)
-            }
-            Some(way_back) if way_back.stacks().iter().all(|key| !changed_since.contains(key)) => {
-                format!("; {}", way_back.advice())
-            }
-            _ => String::new(),
-        })
-    }
-
-    /// Returns a line for each attempt, with its time, its author and its commit.
-    pub fn notices(&self) -> Vec<String> {
-        let mut notices = Vec::new();
-        for (position, (run, summary)) in self.all().enumerate() {
-            let noun = if position == 0 { "run" } else { "incomplete run" };
-            notices.push(format!(
-                "this undoes the {noun} `{}` of {}{}",
-                run.name,
-                format_time(run.at),
-                summary.claims.as_suffix()
-            ));
-        }
-        notices
-    }
-
     /// Returns the logical ids of the existing resources that the attempts have imported, and that stay imported.
     ///
     /// # Errors
@@ -418,29 +304,6 @@ impl<'l> Attempts<'l> {
     }
 }
 
-/// Returns a clause with the command that rolls `stacks` back to before the run `before`. The clause names the stacks
-/// that this would destroy, because they are new in the deploy of `summary`.
-fn rollback_advice(
-    stacks: &BTreeSet<RecordKey>,
-    before: &str,
-    summary: &DeploySummary,
-    on_data_loss: OnDataLoss,
-) -> String {
-    let is_new = |key: &&RecordKey| summary.stack(key).is_some_and(|stack| stack.is_new);
-    let new_stack_names: Vec<&str> = stacks.iter().filter(is_new).map(|key| key.stack.as_str()).collect();
-    let destroy_clause = if new_stack_names.is_empty() {
-        String::new()
-    } else {
-        format!(", which destroys {}", listed(&new_stack_names))
-    };
-
-    let mut command = super::command_to_undo_run(stacks, before);
-    if on_data_loss == OnDataLoss::Refuse {
-        command = command.with_switch("--refuse-data-loss");
-    }
-    format!("; to roll that back{destroy_clause}, run {command}")
-}
-
 /// Returns the named stacks of a run with their direct and indirect producers and consumers, or all its stacks if none
 /// is named. For example, `Test` and `Prod` both import from `Shared`. Naming `Prod` gives `Prod` and `Shared`, but not
 /// `Test`.
@@ -474,27 +337,6 @@ fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<Re
     }
 }
 
-/// Whether an incomplete run was accepted as it is. That is so if deploys between `run` and `later` have found nothing
-/// to change in all the stacks that `run` was to change. The app has then dropped the part that failed, and kept the
-/// rest.
-pub(super) async fn is_confirmed<R: LogReader>(
-    run: &LoggedRun,
-    summary: &DeploySummary,
-    later: &LoggedRun,
-    log: &Log,
-    reader: &R,
-) -> Result<bool, R::Error> {
-    let mut confirmed = DeploySummary::default();
-
-    for unchanged in log.confirmations_between(run, later) {
-        confirmed.stacks.extend(reader.read_summary(unchanged).await?.stacks);
-        if summary.is_covered_by(&confirmed) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 /// The history entry that a run has written in one stack.
 struct RunEntry<'l> {
     stack: &'l RecordKey,
@@ -516,83 +358,4 @@ fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<RunEntry<'l>> {
         }
     }
     run_entries
-}
-
-/// Whether all stacks of a run were deployed successfully.
-///
-/// Normally the log has a completion marker for that, which is all that `Log::is_marked_complete` checks. This function
-/// also reads the histories of the stacks, because a run may end before it writes the marker, and earlier versions of
-/// cdkd write none. If the histories leave a doubt, a run that should have written the marker (`marks_completion`)
-/// counts as incomplete, and one of an earlier version as complete.
-pub(super) async fn is_complete<R: LogReader>(
-    run: &LoggedRun,
-    summary: &DeploySummary,
-    log: &Log,
-    reader: &R,
-) -> Result<bool, R::Error> {
-    if log.is_marked_complete(run) {
-        return Ok(true);
-    }
-
-    // First check the stacks that the run was to change, but that have no entry of it.
-    for stack in summary.stacks.iter().filter(|stack| stack.changes && !run.changed.contains(&stack.key())) {
-        if was_not_reached(stack, run, log) || summary.marks_completion {
-            return Ok(false);
-        }
-    }
-
-    for RunEntry { stack, key, next_entry } in entries_of(run, log) {
-        // `is_unconfirmed_attempt` removes the stacks that it does not ask about from `run.changed`, so these are
-        // skipped. Followers (stacks that are redeployed to get new values) are never in `changed`, and are always
-        // checked.
-        if key.occasion != RunKind::Follow && !run.changed.contains(stack) {
-            continue;
-        }
-
-        // The deploy of a stack has succeeded if the next run, or the present record, shows another revision than this
-        // run found.
-        let revision_after_run = match next_entry {
-            Some(next_entry) => next_entry.before.clone(),
-            None => present_revision(stack, reader.read_record(stack).await?.as_deref()),
-        };
-        if revision_after_run != key.before {
-            continue;
-        }
-
-        // The revision is unchanged, so the deploy of the stack has failed, unless it was to deploy the same revision
-        // again. In that case the history leaves a doubt, and `marks_completion` decides. An entry without a revision
-        // was to remove its stack, which leaves `Before::New`.
-        let stored = reader.read_entry(stack, key).await?;
-        let wanted_revision = stored.entry.revision.map_or(Before::New, Before::Revision);
-        if wanted_revision != key.before || stored.is_rolled_back || summary.marks_completion {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-/// Whether it is certain that a run has ended before it reached a stack, which has no entry of that run. The missing
-/// entry alone proves nothing, because old history may have been deleted.
-fn was_not_reached(stack: &LoggedStack, run: &LoggedRun, log: &Log) -> bool {
-    let Some(history) = log.histories.get(&stack.key()) else { return false };
-    let Some(oldest) = history.entries.first() else { return false };
-
-    // Old entries are deleted first. If an older entry is still there, an entry of this run would be there too.
-    let has_older_entry = oldest.time() < run.at;
-    // The run was to create the stack, but the history begins with another run that found no stack.
-    let was_created_by_other_run = stack.is_new && oldest.before == Before::New;
-    has_older_entry || was_created_by_other_run
-}
-
-/// Returns the state of a stack now, in the form in which the next run would record it as `before`. `body` is its state
-/// record, or `None` if it has none.
-pub(super) fn present_revision(stack: &RecordKey, body: Option<&[u8]>) -> Before {
-    let Some(body) = body else { return Before::New };
-    let Ok(record) = Record::parse(body, stack) else { return Before::Other };
-
-    match record.deploy().and_then(|deploy| deploy.revision) {
-        Some(digest) => Before::Revision(digest),
-        None if record.is_new() => Before::New,
-        None => Before::Other,
-    }
 }
