@@ -13,32 +13,33 @@
 //!
 //! The caller first makes an [`Evaluation`] of the templates. Then `record_outputs`, `record_reads` and `record_deploy`
 //! each write one of the three parts.
+//!
+//! Start at [`publish`]. Two jobs have files of their own:
+//!
+//! - `evaluate` makes the `Evaluation`.
+//! - `outputs` writes the outputs and exports.
+
+mod evaluate;
+mod outputs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map, Value};
+use serde_json::Map;
 
+pub(crate) use self::outputs::record_outputs;
+pub use self::outputs::stored_exports;
 use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
-use crate::error::Result;
-use crate::name::{ExportName, RecordKey};
+use crate::name::ExportName;
 use crate::references::exports::Published;
-use crate::references::extract::by_export;
 use crate::references::imports::{RecordedReads, Save, record_imports};
-use crate::references::{export_state, exports, origins};
+use crate::references::{export_state, origins};
 use crate::revision::EncodedRevision;
-use crate::run::documents::begun::stack_id_of;
-use crate::run::stack::BoundStack;
 use crate::safeguard::Safeguard;
-use crate::stack_plan::changes::snapshots;
-use crate::stack_plan::rollback::resources::{ResourceIdentities, resource_identities};
-use crate::stack_plan::values::provenance::{Tracer, fingerprint};
-use crate::stack_plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in};
+use crate::stack_plan::rollback::resources::ResourceIdentities;
+use crate::stack_plan::{Operation, Plan};
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::with_dependencies_and_ancestors;
 use crate::state::{DeletionPolicy, Deploy, Provenances, Record};
-use crate::template::{StackTree, ValueSources};
-use crate::timestamp::Timestamp;
 
 /// The results of evaluating the templates of a stack against its recorded resources.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -79,102 +80,6 @@ pub struct StackEvaluation {
 }
 
 impl Evaluation {
-    /// Combines the results. `is_in_template` says whether the template has the resource with an address.
-    pub fn new(
-        stacks: BTreeMap<StackPath, StackEvaluation>,
-        record: &Record,
-        is_in_template: impl Fn(&ResourceAddress) -> bool,
-    ) -> Self {
-        let unwanted_states = record.resource_states().filter(|(address, _)| !is_in_template(address));
-        let mut leftovers = Vec::new();
-        for (address, state) in unwanted_states.chain(record.pending_resources()) {
-            if state.is_custom_leftover() {
-                continue;
-            }
-            leftovers.extend(state.depends_on().cloned());
-            leftovers.push(address.clone());
-        }
-        let leftovers = with_dependencies_and_ancestors(record, leftovers);
-        let outdated_snapshots =
-            with_dependencies_and_ancestors(record, snapshots::outdated(record).cloned());
-
-        let mut awaiting_delete: Vec<String> =
-            record.addresses().filter(|address| !is_in_template(address)).map(String::from).collect();
-        for (address, _) in record.pending_resources() {
-            awaiting_delete.push(address.all_pending_deletes().into());
-        }
-
-        Self {
-            stacks,
-            has_leftovers: !leftovers.is_empty(),
-            leftovers,
-            outdated_snapshots,
-            imported_fingerprints: BTreeSet::new(),
-            awaiting_delete,
-            resources: resource_identities(record, is_in_template),
-            is_rollback: false,
-            revision: None,
-        }
-    }
-
-    /// Evaluates outputs, parameters and tags. `record` has the resource states of the whole tree, and
-    /// `stack_id` is for a stack that has no id on record.
-    ///
-    /// # Errors
-    /// Returns the errors of [`StackTree::outputs`] and [`exports::to_published`].
-    pub fn evaluate(
-        plan: &Plan,
-        bound: &BoundStack,
-        tree: &StackTree<'_>,
-        record: &Record,
-        stack_id: &str,
-    ) -> Result<Self> {
-        let sources = ValueSources { resources: &Recorded(record), imports: &plan.imports };
-        let config = &bound.inputs.config;
-
-        let mut stacks = BTreeMap::new();
-        for (path, stack) in tree.stacks() {
-            let mut deploy = Deploy {
-                stack_id: stack.pseudo.stack_id.clone(),
-                parameters: tree.parameters(path, sources)?.stored(),
-                tags: tree.tags(path, sources)?,
-                ..Deploy::default()
-            };
-
-            let template_reads = tree.reads(path, ValueSources::nothing())?;
-            let mut reads = plan.imports.reads_to_record(&template_reads, &stack.pseudo.account);
-
-            // Only the record of the root has the settings of the stack, and its place in the order of the app.
-            if path.is_root() {
-                deploy.stack_id = stack_id_of(record, stack_id);
-                deploy.termination_protection = config.termination_protection;
-                deploy.notification_arns.clone_from(&config.notification_arns);
-                deploy.role.clone_from(&config.role);
-                deploy.is_dissolving = config.reason.leaves();
-                deploy.app.clone_from(&config.app);
-                deploy.rollback_triggers = config.rollback_triggers(record);
-                deploy.expires_at = config.expires_at(record).map(Timestamp::as_millis);
-                reads.depends_on = plan.imports.order_only_dependencies(&config.depends_on);
-            }
-
-            let outputs = tree.outputs(path, sources)?;
-            let tracer = Tracer { tree, record, imports: &plan.imports };
-            let origins = tracer.export_provenances(path, &exports::output_entries(&outputs));
-            let published = Published { origins, ..exports::to_published(&outputs)? };
-
-            stacks.insert(path.to_owned(), StackEvaluation { published, reads, deploy });
-        }
-
-        let imported_fingerprints = fingerprints_of_imported(plan, bound, record);
-        let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
-        Ok(Self {
-            imported_fingerprints,
-            is_rollback: bound.inputs.config.rollback_resources.is_some(),
-            revision: Some(revision.encode()),
-            ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
-        })
-    }
-
     /// Returns the revision if the caller has to store it, and `None` if it is stored already. `earlier_revision` is
     /// the revision that the record named before this run.
     pub fn revision_to_write(
@@ -218,19 +123,6 @@ impl Evaluation {
     }
 }
 
-/// Returns the fingerprints of the existing AWS resources that a deploy has imported into the stack. This has nothing
-/// to do with the imports of `Fn::ImportValue`.
-fn fingerprints_of_imported(plan: &Plan, bound: &BoundStack, record: &Record) -> BTreeSet<String> {
-    let config = &bound.inputs.config;
-    let mut addresses: Vec<_> = config.existing.keys().collect();
-    // Outside of an adoption from CloudFormation, a step `Adopt` imports a resource. Such steps also cover the
-    // resources that were found by their names, which the input does not list.
-    if config.adopted.is_none() {
-        addresses.extend(plan.adopted_resources());
-    }
-    addresses.into_iter().filter_map(|id| record.view(id)).map(fingerprint).collect()
-}
-
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.
 pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation) {
     if evaluation.is_rollback {
@@ -270,102 +162,6 @@ fn mark_retained_by_rollback(record: &mut Record, plan: &Plan) {
             record.put_resource(&step.id, state);
         }
     }
-}
-
-/// Returns the exports of the stack and its nested stacks by path, as the records in S3 have them, and so without
-/// unsaved changes. Stacks without exports are left out. When a save changes the result, the index of exports has to be
-/// updated.
-pub fn stored_exports(records: &StackRecords) -> BTreeMap<StackPath, Map<String, Value>> {
-    let by_path = records.all_stored().iter().map(|(path, record)| (path.clone(), record.importable()));
-    by_path.filter(|(_, exports)| !exports.is_empty()).collect()
-}
-
-/// Writes the outputs to the records, each under its name and, if it is exported, also under its export name.
-/// `held` are exports that stay until the clean-up. Returns whether the records still have exports that the
-/// template no longer has.
-pub(crate) fn record_outputs(
-    records: &mut StackRecords,
-    plan: &Plan,
-    evaluation: &Evaluation,
-    held: &[ExportName],
-) -> bool {
-    // Mark the resources that have moved into this stack as published, and bring the records of nested stacks up to date.
-    records.record.mark_arrivals_published();
-    records.sync();
-
-    // A nested stack that the template no longer has may still be there, but publishes nothing any more.
-    let nothing_published = Published::default();
-    let keys: BTreeMap<StackPath, RecordKey> =
-        records.all_records().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
-
-    // Other stacks may use the values of both the earlier and the new outputs. So the exposed resources are collected
-    // before the outputs are replaced, and again afterwards.
-    let mut exposed = exposed_fingerprints(records);
-
-    let mut has_stale_exports = false;
-    for (path, record) in records.all_records_mut() {
-        let published = evaluation.stacks.get(path).map_or(&nothing_published, |stack| &stack.published);
-
-        replace_outputs(record, path, published, plan, held);
-        // A record in an earlier format is raised to the current version.
-        if let Some(key) = keys.get(path) {
-            record.migrate(key);
-        }
-
-        has_stale_exports |= record
-            .importable()
-            .keys()
-            .any(|name| !published.export_names.contains(ExportName::borrowed(name)));
-    }
-
-    exposed.extend(exposed_fingerprints(records));
-    exposed.extend(evaluation.imported_fingerprints.iter().cloned());
-
-    // Resources that have left the record need not be remembered.
-    if !exposed.is_empty() && plan.steps().any(Step::may_remove_resource) {
-        let on_record: BTreeSet<String> = fingerprints(&records.record).collect();
-        exposed.retain(|exposed_fingerprint| on_record.contains(exposed_fingerprint));
-    }
-
-    records.record.set_exposed(exposed);
-    has_stale_exports
-}
-
-/// Replaces the outputs and exports in the record of the stack at `path`. The `held` exports stay, and so do the
-/// *retired* ones, which other stacks still import.
-fn replace_outputs(
-    record: &mut Record,
-    path: &StackPath,
-    published: &Published,
-    plan: &Plan,
-    held: &[ExportName],
-) {
-    // A failed run may have withdrawn an export that this run retires. That export is restored, provided that the plan
-    // keeps resources for it. All other withdrawn exports stay withdrawn.
-    let mut staying_withdrawn: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
-    let is_retired_with_resources =
-        |name: &ExportName| plan.retired.get(name).is_some_and(|resources| !resources.is_empty());
-    staying_withdrawn.retain(|name| !is_retired_with_resources(name));
-    export_state::republish_except(record, &staying_withdrawn);
-
-    // Consumers may still use the earlier value of an export, such as the ARN of a replaced queue. So the earlier
-    // values are remembered before `export_state::publish` overwrites them. `origins` are the resources behind each
-    // value.
-    export_state::remember_old_values(record, published, &plan.untraced);
-    export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
-    origins::update(record, &published.origins, &plan.inferred);
-
-    // The root lists the retired exports of the whole tree, and a nested stack only its own.
-    let retired = plan.retired.iter().filter(|(name, _)| path.is_root() || record.export(name).is_some());
-    let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
-    record.set_retired(&retired);
-}
-
-/// Returns the fingerprints of the *exposed* resources: an output has referred to them, so other stacks may use their
-/// values.
-fn exposed_fingerprints(records: &StackRecords) -> BTreeSet<String> {
-    let exposure = Exposure::from_records(records.all_records().map(|(_, record)| record));
-    exposure.into_fingerprints(&records.record)
 }
 
 /// Writes the imports of the stacks to their records, and forgets the earlier values of exports that nobody needs.
