@@ -9,15 +9,19 @@
 //! ([`reference`](fn@reference)), how resources are named (`physical_name`), which attributes are secrets
 //! that AWS generates (`minted_secrets`), and for which types Cloud Control serves only the parts
 //! ([`expand()`]).
+//!
+//! This file has [`TypeSchema`] and the questions that it answers. Among its parts are:
+//!
+//! - `resource_schema` reads the JSON schema of a type.
+//! - `table_line` writes and reads a line of the table.
+//! - `secret_names` guesses from a name whether a value is a secret.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use serde_json::Value;
 
 use crate::name::ResourceType;
 use crate::resource_types::facts;
-use crate::value::MASK;
 
 mod changes;
 mod coerce;
@@ -27,9 +31,12 @@ mod path;
 pub mod properties;
 mod reference;
 mod resets;
+mod resource_schema;
 pub mod secret_identifier;
+mod secret_names;
 mod shape;
 mod table;
+mod table_line;
 mod tags;
 mod value_type;
 
@@ -51,6 +58,9 @@ pub(crate) use reference::{
 pub use reference::{attribute, identifier, identifier_of_reference, names_of_attributes, reference};
 pub use resets::Reset;
 pub use resets::reset;
+use resource_schema::{is_type, read_strings, resolve};
+pub(crate) use secret_names::has_secret_word;
+pub use secret_names::mask_secrets;
 pub use shape::Shapes;
 use table::Entry;
 pub use table::type_names;
@@ -153,46 +163,6 @@ fn is_valid_in_type_name(part: &str) -> bool {
     part.len() >= 2 && part.chars().all(|letter| letter.is_ascii_alphanumeric())
 }
 
-/// The words that mark a name as the name of a secret, in lower case.
-const SECRET_WORDS: [&str; 8] =
-    ["password", "passphrase", "secret", "token", "credential", "apikey", "privatekey", "connectionstring"];
-
-/// Whether a name, in lower case, has a word for secrets.
-pub(crate) fn has_secret_word(name: &str) -> bool {
-    SECRET_WORDS.iter().any(|word| name.contains(word))
-}
-
-/// Masks the texts in an attribute whose names suggest a secret, at any depth. For example, `Password` is masked, and
-/// so is `Credentials.Key`. `SecretArn` and `Credentials.UserName` are not.
-///
-/// This is a guess by names. `provision` uses it for a type that is not in the table, because nobody has reviewed which
-/// of its attributes are secrets.
-pub fn mask_secrets(name: &str, value: &mut Value) {
-    let is_inside_secret = false;
-    mask_at_any_depth(name, is_inside_secret, value);
-}
-
-/// Does the work of [`mask_secrets`]. `is_inside_secret` says whether an enclosing value has a name that suggests a secret.
-fn mask_at_any_depth(name: &str, is_inside_secret: bool, value: &mut Value) {
-    let lower_case_name = name.to_lowercase();
-    // A field such as `SecretArn` or `TokenIds` only refers to secrets.
-    let is_reference =
-        ["arn", "id", "name"].iter().any(|end| lower_case_name.trim_end_matches('s').ends_with(end));
-    let may_be_secret = !is_reference && (is_inside_secret || has_secret_word(&lower_case_name));
-    match value {
-        Value::Object(fields) => {
-            fields.iter_mut().for_each(|(field, value)| mask_at_any_depth(field, may_be_secret, value));
-        }
-        Value::Array(items) => {
-            for item in items {
-                mask_at_any_depth(name, is_inside_secret, item);
-            }
-        }
-        Value::String(text) if may_be_secret => MASK.clone_into(text),
-        _ => {}
-    }
-}
-
 impl TypeSchema {
     /// Returns how a resource with these properties takes tags, if it does.
     pub(crate) fn tagging_with(&self, properties: &Value) -> Option<&Tagging> {
@@ -225,48 +195,6 @@ impl TypeSchema {
         }
         let also_create_only = facts.update.also_create_only.iter();
         self.create_only.extend(also_create_only.map(|property| PropertyPath::new([(*property).to_owned()])));
-    }
-
-    /// Reads the schema of a resource type, from the `Schema` of `DescribeType` or from a file of cfn-lint.
-    /// Returns `None` if the value is not such a schema.
-    pub fn from_schema(schema: &Value) -> Option<Self> {
-        let mut result = Self::from_schema_alone(schema)?;
-        result.apply_facts();
-        Some(result)
-    }
-
-    /// Reads the schema without the additions from the [`facts`]. This is what a line of the table contains. To deploy
-    /// a resource, use `from_schema`.
-    pub fn from_schema_alone(schema: &Value) -> Option<Self> {
-        let type_name = schema.get("typeName")?.as_str()?.to_owned();
-        let paths = |key: &str| sorted(read_paths(schema.get(key)));
-        let create_only = paths("createOnlyProperties");
-        let write_only = paths("writeOnlyProperties");
-
-        // Some schemas declare a property read-only although a create may set it, such as the `ProfileName` of an
-        // `AWS::Signer::SigningProfile`. A property that is also create-only or write-only counts as settable.
-        let mut read_only = paths("readOnlyProperties");
-        read_only.retain(|path| !create_only.iter().chain(&write_only).any(|settable| path.covers(settable)));
-        let set_by_aws =
-            |name: &str| read_only.iter().any(|path| matches!(path.segments(), [top] if top == name));
-
-        Some(Self {
-            shapes: Shapes::from_schema(schema, set_by_aws),
-            handlers: read_handlers(schema),
-            create_only,
-            conditional_create_only: paths("conditionalCreateOnlyProperties"),
-            read_only,
-            write_only,
-            primary_identifier: read_paths(schema.get("primaryIdentifier")),
-            additional_identifiers: read_additional_identifiers(schema),
-            required: sorted(read_strings(schema.get("required"))),
-            delete_then_create: schema.get("replacementStrategy").and_then(Value::as_str)
-                == Some("delete_then_create"),
-            tagging: Tagging::from_schema(schema),
-            name: NameRule::from_schema(&type_name, schema),
-            type_name: type_name.into(),
-            ..Self::default()
-        })
     }
 
     /// Whether Cloud Control can create, read and delete resources of this type.
@@ -384,135 +312,6 @@ impl TypeSchema {
             path.remove(model);
         }
     }
-
-    /// Reads a line of the table that [`fmt::Display`] has written. Returns `None` if it is not such a line.
-    /// Unknown fields are ignored.
-    pub fn parse_line(line: &str) -> Option<Self> {
-        let mut fields = line.split(' ');
-        let type_name = fields.next().filter(|name| name.contains("::"))?.to_owned();
-        let mut schema = Self { type_name: type_name.into(), ..Self::default() };
-        for field in fields {
-            let (key, value) = field.split_once('=').unwrap_or((field, ""));
-            match key {
-                "can" => {
-                    schema.handlers =
-                        Handler::ALL.into_iter().filter(|handler| value.contains(handler.letter())).collect();
-                }
-                "id" => schema.primary_identifier = split_paths(value),
-                "or" => schema.additional_identifiers.push(split_paths(value)),
-                "create-only" => schema.create_only = split_paths(value),
-                "maybe-create-only" => schema.conditional_create_only = split_paths(value),
-                "read-only" => schema.read_only = split_paths(value),
-                "write-only" => schema.write_only = split_paths(value),
-                "ref" => schema.reference = Some(value.to_owned()),
-                "attributes" => schema.more_attributes = value.split(',').map(str::to_owned).collect(),
-                "required" => schema.required = value.split(',').map(str::to_owned).collect(),
-                "delete-first" => schema.delete_then_create = true,
-                "tags" => schema.tagging = Tagging::parse_field(value),
-                "name" => schema.name = NameRule::parse_field(value),
-                "types" => schema.shapes = Shapes::parse_field(value),
-                _ => {}
-            }
-        }
-        Some(schema)
-    }
-}
-
-/// Writes a line of the table: the name of the type and a field `key=value` for everything that is not empty.
-/// Paths are separated by commas, because no name in a schema contains a space, a comma or a colon.
-///
-/// ```text
-/// AWS::New::Thing can=crd id=Id create-only=ThingName read-only=Id delete-first types=ThingName
-/// ```
-///
-/// `can` has the first letters of the handlers. Each additional identifier gets a field `or` of its own.
-impl fmt::Display for TypeSchema {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.type_name)?;
-        if !self.handlers.is_empty() {
-            write!(f, " can={}", self.handlers.iter().map(|handler| handler.letter()).collect::<String>())?;
-        }
-        write_list_field(f, "id", &self.primary_identifier)?;
-        for other in &self.additional_identifiers {
-            write_list_field(f, "or", other)?;
-        }
-        write_list_field(f, "create-only", &self.create_only)?;
-        write_list_field(f, "maybe-create-only", &self.conditional_create_only)?;
-        write_list_field(f, "read-only", &self.read_only)?;
-        write_list_field(f, "write-only", &self.write_only)?;
-        write_list_field(f, "ref", self.reference.as_slice())?;
-        write_list_field(f, "attributes", &self.more_attributes)?;
-        write_list_field(f, "required", &self.required)?;
-        if self.delete_then_create {
-            f.write_str(" delete-first")?;
-        }
-        if let Some(tagging) = &self.tagging {
-            write!(f, " tags={tagging}")?;
-        }
-        if let Some(name) = &self.name {
-            write!(f, " name={name}")?;
-        }
-        if !self.shapes.is_empty() {
-            write!(f, " types={}", self.shapes)?;
-        }
-        Ok(())
-    }
-}
-
-fn write_list_field(f: &mut fmt::Formatter<'_>, key: &str, items: &[impl ToString]) -> fmt::Result {
-    if items.is_empty() {
-        return Ok(());
-    }
-    let texts: Vec<String> = items.iter().map(ToString::to_string).collect();
-    write!(f, " {key}={}", texts.join(","))
-}
-
-fn split_paths(text: &str) -> Vec<PropertyPath> {
-    text.split(',').filter_map(PropertyPath::parse).collect()
-}
-
-fn read_handlers(schema: &Value) -> Vec<Handler> {
-    let Some(offered) = schema.get("handlers") else { return Vec::new() };
-    Handler::ALL.into_iter().filter(|handler| offered.get(handler.key()).is_some()).collect()
-}
-
-fn read_additional_identifiers(schema: &Value) -> Vec<Vec<PropertyPath>> {
-    let Some(Value::Array(identifiers)) = schema.get("additionalIdentifiers") else { return Vec::new() };
-    identifiers.iter().map(|identifier| read_paths(Some(identifier))).collect()
-}
-
-fn read_strings(value: Option<&Value>) -> Vec<String> {
-    let items = value.and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
-}
-
-fn read_paths(value: Option<&Value>) -> Vec<PropertyPath> {
-    read_strings(value).iter().filter_map(|text| PropertyPath::parse(text)).collect()
-}
-
-fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
-    items.sort();
-    items.dedup();
-    items
-}
-
-/// Whether a node of a JSON schema allows a type such as `array`.
-fn is_type(node: &Value, name: &str) -> bool {
-    match node.get("type") {
-        Some(Value::String(allowed)) => allowed == name,
-        Some(Value::Array(allowed_types)) => allowed_types.iter().any(|allowed| allowed == name),
-        _ => false,
-    }
-}
-
-/// Returns the node of `schema` to which the `$ref` of `node` leads, or `node` itself if it has no `$ref`.
-fn resolve<'s>(schema: &'s Value, mut node: &'s Value) -> Option<&'s Value> {
-    // Longer chains do not occur, and the limit ends a cycle.
-    for _ in 0..8 {
-        let Some(pointer) = node.get("$ref").and_then(Value::as_str) else { return Some(node) };
-        node = schema.pointer(pointer.strip_prefix('#')?)?;
-    }
-    None
 }
 
 /// Returns an array with the values of the properties that name a resource: those of its identifier, and its optional
@@ -531,6 +330,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::value::MASK;
 
     /// These are samples from the public schemas, checked by hand.
     #[test]
