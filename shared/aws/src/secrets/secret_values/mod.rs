@@ -5,8 +5,13 @@
 //! the history of a parameter. As everywhere in this crate, the plaintexts stay in memory, and only the
 //! [`Redactor`] sees them.
 //!
-//! Sources: AWS Secrets Manager API Reference, `ListSecretVersionIds`; AWS Systems Manager API Reference,
-//! `GetParameterHistory`.
+//! Start at [`SecretValues::read_all`]. The parts:
+//!
+//! - `location.rs` finds the secret to which a reference points.
+//! - `history.rs` asks AWS for the versions of a secret.
+
+mod history;
+mod location;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,39 +21,19 @@ use cdkd_core::Result;
 use cdkd_core::name::Region;
 use cdkd_core::scrub::clean::SecretVersions;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor, fields_beside};
-use cdkd_core::secrets::reference::{self, Reference};
-use cdkd_core::secrets::{attribute_store, dynamic_reference};
 use cdkd_core::template::{Lookup, LookupResult};
 use cdkd_core::value::Secret;
 use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
 
-use crate::clients::failure::Failure;
-use crate::clients::secrets_manager::SecretsManager;
-use crate::clients::ssm::ParameterStore;
+use crate::secrets::json_key_value;
 use crate::secrets::plaintext::Plaintext;
-use crate::secrets::{json_key_value, read_error};
 use crate::tasks::try_concurrently;
 use crate::{Aws, Invocation};
+use location::{ReferenceTarget, SecretLocation, reference_target};
 
 /// How many secrets, and how many values of one secret, are read at the same time.
 const CONCURRENT_READS: usize = 8;
-
-/// Where a secret is: its region, its service, and its name or ARN.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct SecretLocation {
-    region: Region,
-    /// Whether it is in Parameter Store, and not in Secrets Manager.
-    is_parameter: bool,
-    id: String,
-}
-
-/// What a dynamic reference points to.
-struct ReferenceTarget {
-    location: SecretLocation,
-    /// The key whose value is used, if the secret is a JSON object.
-    json_key: Option<String>,
-}
 
 /// A secret whose history has been read.
 struct SecretWithHistory<'s> {
@@ -245,90 +230,6 @@ impl SecretValues {
         }
         Some(LookupResult::Text(newest.plain.reveal().to_owned()))
     }
-
-    /// Whether a secret has got a new version since the search that `searched_versions` describes. Returns `false` if
-    /// the secret has been deleted. Returns `true` if the check fails for another reason, so that the stacks are
-    /// examined again and the error is reported there.
-    pub async fn has_new_version(&self, searched_versions: &SecretVersions) -> bool {
-        // Only a parameter that is not a `SecureString` has no list of versions, and its values are not searched for.
-        let Some(versions) = &searched_versions.versions else { return false };
-        let secret = searched_versions.secret();
-        let Ok(region) = searched_versions.region.parse::<Region>() else { return true };
-        let Ok(Some(ReferenceTarget { location, .. })) = reference_target(&secret, &region) else {
-            return true;
-        };
-
-        let current_versions = if location.is_parameter {
-            let client = ParameterStore::new(&self.aws.config, &location.region);
-            let decrypt = false;
-            client.get(&location.id, decrypt).await.map(|parameter| vec![parameter.version.to_string()])
-        } else {
-            SecretsManager::new(&self.aws.config, &location.region).staged_versions(&location.id).await
-        };
-        match current_versions {
-            Ok(current_versions) => current_versions.iter().any(|version| !versions.contains(version)),
-            Err(failure) => !is_missing(&failure),
-        }
-    }
-
-    /// Reads all values of a secret or parameter. `token` is the reference to it, for errors.
-    async fn read_history(&self, location: &SecretLocation, token: &str) -> Result<History> {
-        let read = if location.is_parameter {
-            self.read_from_parameter_store(location).await
-        } else {
-            self.read_from_secrets_manager(location).await
-        };
-        match read {
-            Ok(history) => Ok(history),
-            // The values of a deleted secret are lost. The template still shows where they were used.
-            Err(failure) if is_missing(&failure) => Ok(History { values: Vec::new(), is_secret: true }),
-            Err(failure) => Err(read_error(failure, token, &location.region)),
-        }
-    }
-
-    async fn read_from_secrets_manager(&self, location: &SecretLocation) -> Result<History, Failure> {
-        let client = SecretsManager::new(&self.aws.config, &location.region);
-        let reads = client.versions(&location.id).await?.into_iter().map(|version| {
-            let client = &client;
-            let is_newest = version.is_current();
-            let id = version.version_id;
-            async move {
-                let stage = None;
-                match client.value(&location.id, stage, Some(&id)).await {
-                    Ok(response) => {
-                        let plain = Plaintext::new(response.secret_string.unwrap_or_default());
-                        Ok(Some(VersionValue { version: id, plain, is_newest }))
-                    }
-                    // AWS has deleted the version in the meantime.
-                    Err(failure) if is_missing(&failure) => Ok(None),
-                    Err(failure) => Err(failure),
-                }
-            }
-        });
-        let values = try_concurrently(CONCURRENT_READS, reads).await?;
-        Ok(History { values: values.into_iter().flatten().collect(), is_secret: true })
-    }
-
-    async fn read_from_parameter_store(&self, location: &SecretLocation) -> Result<History, Failure> {
-        let client = ParameterStore::new(&self.aws.config, &location.region);
-        let mut history = History { values: Vec::new(), is_secret: false };
-        let input = serde_json::json!({ "Name": location.id, "WithDecryption": true });
-        for parameter in client.list("GetParameterHistory", input).await? {
-            // If any version was a `SecureString`, the values of all versions count as secrets.
-            history.is_secret |= parameter.is_secret();
-            let plain = Plaintext::new(parameter.value);
-            history.values.push(VersionValue {
-                version: parameter.version.to_string(),
-                plain,
-                is_newest: false,
-            });
-        }
-        let version_number = |value: &VersionValue| value.version.parse::<i64>().unwrap_or_default();
-        if let Some(last) = history.values.iter_mut().max_by_key(|value| version_number(value)) {
-            last.is_newest = true;
-        }
-        Ok(history)
-    }
 }
 
 /// Adds the fields whose values are not searched for yet.
@@ -341,60 +242,4 @@ fn add_distinct_fields(searched: &mut Vec<SearchedValue>, mut fields: Vec<Search
             searched.push(field);
         }
     }
-}
-
-/// Whether a failure says that a secret, a parameter or a version does not exist, or that it is marked for deletion.
-/// Secrets Manager reports the latter as `InvalidRequestException`.
-fn is_missing(failure: &Failure) -> bool {
-    ["ResourceNotFoundException", "ParameterNotFound", "InvalidRequestException"]
-        .contains(&failure.code.as_str())
-}
-
-/// Returns what the reference of a secret points to. Returns `None` if it has no valid reference, or is not to be searched for.
-fn reference_target(secret: &Secret, region: &Region) -> Result<Option<ReferenceTarget>> {
-    let tokens = dynamic_reference::find_all(&secret.token);
-    let Some(token) = tokens.first() else { return Ok(None) };
-    // A `minted` secret was generated by a resource, and has no location.
-    if secret.minted.is_some() {
-        return Ok(None);
-    }
-    // cdkd keeps attributes of a custom resource in a secret of its own, the *attribute store*. Some of them are there
-    // only as a precaution, and may be harmless. Only the attributes that are known to be credentials are searched for.
-    if attribute_store::is_in_attribute_store(secret) && !attribute_store::is_kept_credential(secret) {
-        return Ok(None);
-    }
-
-    // Text that does not have the form of a reference was never resolved.
-    let Ok(reference) = reference::parse(token) else { return Ok(None) };
-    // A plan may have `{{resolve:secretsmanager:(known after …)}}` for a secret that does not exist yet. Such a
-    // reference was never resolved either, and AWS would refuse the name.
-    let (Reference::SecretsManager { id: name, .. } | Reference::Parameter { name, .. }) = &reference;
-    if !name.trim().chars().all(is_allowed_in_name) {
-        return Ok(None);
-    }
-
-    let default_region: Region = match &secret.region {
-        Some(region_of_secret) => region_of_secret.parse()?,
-        None => region.clone(),
-    };
-    // An ARN names its own region.
-    let region: Region = match reference.home() {
-        Some(home) => home.region.parse()?,
-        None => default_region,
-    };
-    Ok(Some(match reference {
-        Reference::SecretsManager { id, key, .. } => ReferenceTarget {
-            location: SecretLocation { region, is_parameter: false, id: id.to_owned() },
-            json_key: key.map(str::to_owned),
-        },
-        Reference::Parameter { name, .. } => ReferenceTarget {
-            location: SecretLocation { region, is_parameter: true, id: name.to_owned() },
-            json_key: None,
-        },
-    }))
-}
-
-/// Whether a character can occur in the name or ARN of a secret or parameter.
-fn is_allowed_in_name(character: char) -> bool {
-    character.is_ascii_alphanumeric() || "/_+=.@-!:".contains(character)
 }
