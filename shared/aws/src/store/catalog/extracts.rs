@@ -1,16 +1,15 @@
-//! Lists all stacks in the state bucket, and reads their exports and imports for a *scan*: a search for the stacks that use an export.
+//! Reads what the records of a region say about exports and imports. Start at [`CatalogStore::extracts`].
 //!
 //! A scan needs only an *extract* of each state record ([`RecordReferences`]). Each region caches these in
 //! `references.json`, with the `ETag` of each record. So this module reads only the records that have changed since,
 //! and keeps that cache up to date.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_core::error::Kind;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::{RecordKey, Region, StackName};
+use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::extract::{self, RecordReferences, References};
 use cdkd_core::revision::lost::LostRecord;
 use cdkd_core::schedule::backoff_from;
@@ -18,28 +17,15 @@ use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use futures::StreamExt as _;
 
-use crate::settings::{self, Settings};
+use super::{CatalogStore, IN_FLIGHT};
 use crate::store::Object;
-use crate::store::state::StateBucket;
-use crate::{Aws, system};
+use crate::{settings, system};
 
-/// How many records are read at the same time. S3 allows 5,500 reads per second for each prefix, so only the
-/// memory of the function limits this number.
-pub(crate) const IN_FLIGHT: usize = 256;
 /// How many times records are read again because S3 was too busy, in addition to the retries of the SDK. Each time,
 /// a quarter as many are read at once.
 const RETRY_ROUNDS: u32 = 4;
 /// The pause before the first of these repetitions. Each further pause is twice as long.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// The records and locks that a listing of the prefix shows.
-#[derive(Clone, Debug, Default)]
-pub struct StackCatalog {
-    /// The keys of the records with their `ETag`s, in order.
-    pub records: Vec<(RecordKey, String)>,
-    /// The stacks that are locked, with the `ETag`s of their locks.
-    pub locks: Vec<(RecordKey, String)>,
-}
 
 /// The key of a record, its `ETag`, and its extract or the error of reading it. Without an `ETag`, the extract is not
 /// cached. That is so if the record could not be read, is at the old location of format version 1, or may not be the
@@ -104,65 +90,7 @@ impl RegionReferences {
     }
 }
 
-impl StackCatalog {
-    /// Returns the regions that have records.
-    pub fn regions(&self) -> BTreeSet<&Region> {
-        self.records.iter().map(|(key, _)| &key.region).collect()
-    }
-
-    /// Returns the keys of the records, in order.
-    pub fn into_keys(self) -> impl Iterator<Item = RecordKey> {
-        self.records.into_iter().map(|(key, _)| key)
-    }
-
-    /// Returns the records of a region in the order of the listing.
-    pub fn records_in_region(&self, region: &Region) -> Vec<(RecordKey, String)> {
-        self.records.iter().filter(|(key, _)| key.region == *region).cloned().collect()
-    }
-}
-
-/// The stacks under the prefix, and what their records say about references.
-#[derive(Clone)]
-pub struct CatalogStore {
-    pub(crate) aws: Rc<Aws>,
-    pub(crate) settings: Rc<Settings>,
-    pub(crate) state: StateBucket,
-}
-
 impl CatalogStore {
-    /// Lists the records and locks under the prefix. Other objects are ignored.
-    pub fn list(&self) -> Pending<'_, Result<StackCatalog>> {
-        Box::pin(async move {
-            let prefix = format!("{}/", self.settings.prefix);
-            let mut catalog = StackCatalog::default();
-            let mut legacy_records = Vec::new();
-            for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
-                let Some(relative_key) = object.key.strip_prefix(&prefix) else { continue };
-
-                match CatalogObject::from_key(relative_key) {
-                    Some(CatalogObject::Record(key)) => catalog.records.push((key, object.etag)),
-                    Some(CatalogObject::Lock(key)) => catalog.locks.push((key, object.etag)),
-                    Some(CatalogObject::LegacyRecord(stack)) => legacy_records.push((stack, object.etag)),
-                    None => {}
-                }
-            }
-
-            for (stack, etag) in legacy_records {
-                // Only the record itself says in which region its stack is. It is left out if it is gone, cannot be
-                // parsed or names no region, because it then has no key.
-                let Some(region) = self.state.records().region_of_legacy_record(&stack).await? else {
-                    continue;
-                };
-                let key = RecordKey::new(stack, region);
-                let has_newer_record = catalog.records.iter().any(|(listed_key, _)| *listed_key == key);
-                if !has_newer_record {
-                    catalog.records.push((key, etag));
-                }
-            }
-            Ok(catalog)
-        })
-    }
-
     /// Reads the `references.json` of a region. A failure counts as a missing document, because the records
     /// themselves can be read instead.
     pub async fn read_references_cache(&self, region: &Region) -> Option<Object> {
@@ -343,25 +271,4 @@ fn update_cache(cache: &mut References, read_records: &[ExtractRead], deleted: D
         }
     }
     has_changed
-}
-
-/// An object under the prefix that belongs in the [`StackCatalog`].
-enum CatalogObject {
-    Record(RecordKey),
-    Lock(RecordKey),
-    /// A record of format version 1, whose key has no region.
-    LegacyRecord(StackName),
-}
-
-impl CatalogObject {
-    /// Recognizes an object by its key without the prefix.
-    fn from_key(relative_key: &str) -> Option<Self> {
-        let segments: Vec<&str> = relative_key.split('/').collect();
-        match segments[..] {
-            [stack, "state.json"] => stack.parse().ok().map(Self::LegacyRecord),
-            [stack, region, "state.json"] => RecordKey::parse(stack, region).ok().map(Self::Record),
-            [stack, region, "lock.json"] => RecordKey::parse(stack, region).ok().map(Self::Lock),
-            _ => None,
-        }
-    }
 }
