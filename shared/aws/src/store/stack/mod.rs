@@ -12,86 +12,52 @@
 //! The entry points are `Session::take_over` for the run's first step on a stack, `work_on` for further steps, and
 //! `work_and_close` for the last. `with_own_lock` does all of that in one call.
 //!
-//! An invocation *enters* a stack when it writes its fence, and *leaves* it when it writes its end to the journal.
-//! After that, the run still has the lock. Only *closing* removes the journal and the lock. These are the ways to end:
+//! An invocation *enters* a stack when it writes its fence, and *leaves* it when it writes its end to the journal. The parts:
 //!
-//! | method | used when | effect on the journal |
-//! |---|---|---|
-//! | `leave_with_checkpoint` | all work is recorded | gets the end and a checkpoint |
-//! | `leave_after_failure` | the record may lack changes | gets only the end |
-//! | `leave` | as `leave_with_checkpoint` | the same, but falls back to `leave_after_failure` |
-//! | `leave_unchanged` | the work of `take_over` has failed | gets only the end, or is removed if it is new |
-//! | `close` | the last work has succeeded | is removed, except for open calls |
+//! - `locks.rs` takes and removes the lock, and has `with_own_lock`.
+//! - `several_stacks.rs` works on several stacks at the same time.
+//! - `leaving.rs` has the ways in which a session ends.
+
+mod leaving;
+mod locks;
+mod several_stacks;
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cdkd_core::Result;
+use cdkd_core::address::StackPath;
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::fence::{Close, Entered, JournalRemainder, Lease};
+use cdkd_core::protocol::fence::{Entered, Lease};
 use cdkd_core::protocol::journal::{Entry, Journal};
-use cdkd_core::protocol::lock::{Acquire, Broken, ForceUnlock, Hold, Unlock};
-use cdkd_core::run::StackRef;
+use cdkd_core::protocol::lock::Hold;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::begin::note_first_deploy;
+use cdkd_core::run::{RunOperation, StackRef};
 use cdkd_core::state::Change;
-use cdkd_core::state::lock::LockOwner;
-use cdkd_core::state::stack_id::new_stack_id;
-use cdkd_core::{Code, Error, Result};
 use futures::StreamExt as _;
 use futures::future::{self, Either};
 use futures::stream::FuturesUnordered;
 
-use cdkd_core::address::StackPath;
-pub use cdkd_core::protocol::lock::Taken;
-pub(crate) use cdkd_core::run::Run;
-use cdkd_core::run::RunOperation;
-
 use crate::store::entering::{self, EnteredStack};
 use crate::store::journal::Writer;
 use crate::store::protocol::{LockAndJournal, drive};
-pub use crate::store::stack_records::StackRecordStore;
 use crate::tasks::{UNLIMITED, concurrently};
-use crate::{Invocation, settings, system};
+use crate::{Invocation, settings};
+
+pub use cdkd_core::protocol::lock::Taken;
+pub(crate) use cdkd_core::run::Run;
+
+pub use crate::store::stack_records::StackRecordStore;
+pub use locks::{LOCK_TIMEOUT, break_lock, lock_owner, take_lock, unlock_stack};
 
 /// How much of its time an invocation keeps for its own work when it waits for others.
 const TIME_FOR_OWN_WORK: Duration = Duration::from_secs(2);
 
 /// How many stacks are entered or left, or have their locks renewed, at the same time.
 const CONCURRENT_STACKS: usize = 16;
-
-/// How long a scrub or a drift check waits for a stack that another run works on.
-pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Returns the owner for a new lock of a run.
-pub fn lock_owner(run: &Run) -> Result<LockOwner> {
-    let execution = run.execution.clone();
-    let operation = run.operation.to_string();
-    Ok(LockOwner { execution, operation, nonce: settings::nonce()? })
-}
-
-/// Takes the lock of a stack. See [`Acquire`].
-pub async fn take_lock(invocation: &Invocation, key: &RecordKey, owner: &LockOwner) -> Result<Taken> {
-    drive(&LockAndJournal { invocation, key }, Acquire::new(key.clone(), owner.clone())).await
-}
-
-/// Unlocks a stack if this run still holds its lock under this nonce. See [`Unlock`].
-pub async fn unlock_stack(
-    invocation: &Invocation,
-    key: &RecordKey,
-    execution: &str,
-    nonce: &str,
-) -> Result<()> {
-    let unlock = Unlock::new(key.clone(), execution.to_owned(), nonce.to_owned());
-    drive(&LockAndJournal { invocation, key }, unlock).await
-}
-
-/// Breaks the lock of an owner that is surely dead. See [`ForceUnlock`].
-pub async fn break_lock(invocation: &Invocation, key: &RecordKey) -> Result<Option<Broken>> {
-    let unlock = ForceUnlock::new(key.clone(), settings::nonce()?, invocation.deadline);
-    drive(&LockAndJournal { invocation, key }, unlock).await
-}
 
 /// The work of one invocation on a stack, under the lock of its run.
 pub struct Session {
@@ -162,121 +128,6 @@ impl Session {
             session.leave_after_failure().await;
         }
         Ok((session, work_result?))
-    }
-
-    /// Works on several stacks at the same time, as [`Session::work_on`].
-    ///
-    /// Even if `work` fails, each journal gets a *checkpoint*, after which nobody replays its earlier changes. So
-    /// before `work` returns, it must save every change that is to be kept in the state records.
-    ///
-    /// If several stacks fail, a retryable error is returned first, because the whole step is then tried again.
-    pub async fn work_on_all<T>(
-        invocation: &Invocation,
-        run: &Run,
-        stacks: &[StackRef],
-        work: impl AsyncFnOnce(&[Self]) -> Result<T>,
-    ) -> Result<T> {
-        let (sessions, entry_errors) = Self::enter_all(invocation, run, stacks).await;
-        if let Err(entry_error) = Error::first(entry_errors) {
-            // The failure to enter is the error to report, even if leaving fails too.
-            let _left = Self::leave_all(&sessions).await;
-            return Err(entry_error);
-        }
-
-        let work_result = match while_renewing_leases(&sessions, Box::pin(work(&sessions))).await {
-            Ok(work_result) => work_result,
-            Err(lease_error) => {
-                // The work was dropped in the middle, and may not have saved the records. So no checkpoint is written.
-                concurrently(UNLIMITED, sessions.iter().map(Session::leave_after_failure)).await;
-                return Err(lease_error);
-            }
-        };
-
-        // The stacks are left even if `work` has failed. Its error comes first.
-        let leave_result = Self::leave_all(&sessions).await;
-        let output = work_result?;
-        leave_result?;
-        Ok(output)
-    }
-
-    /// Enters several stacks. Returns the sessions of those that were entered, and all errors.
-    async fn enter_all(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> (Vec<Self>, Vec<Error>) {
-        let enter = stacks.iter().map(|stack| Self::enter(invocation, run, stack));
-        let entered = concurrently(CONCURRENT_STACKS, enter).await;
-
-        let mut sessions = Vec::new();
-        let mut errors = Vec::new();
-        for result in entered {
-            match result {
-                Ok(session) => sessions.push(session),
-                Err(error) => errors.push(error),
-            }
-        }
-
-        if errors.is_empty() {
-            // While the last stacks were entered, the leases of the first ones may have ended.
-            let resumed =
-                concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.renew_after_idling()))
-                    .await;
-            errors.extend(resumed.into_iter().filter_map(Result::err));
-        }
-        (sessions, errors)
-    }
-
-    /// Leaves all stacks, even if that fails for some.
-    async fn leave_all(sessions: &[Self]) -> Result<()> {
-        let results = concurrently(CONCURRENT_STACKS, sessions.iter().map(Session::leave)).await;
-        Error::first(results.into_iter().filter_map(Result::err).collect())
-    }
-
-    /// Takes the lock of a stack, does `work`, and unlocks the stack, all in one invocation. A scrub does this, for
-    /// example. If an earlier run has left changes in the journal, they are saved in the state record before `work`
-    /// begins.
-    ///
-    /// Fails with `StackLocked` if another run holds the lock, with `EarlierInvocationAlive`, and with the errors of `work`.
-    pub async fn with_own_lock<T>(
-        invocation: &Invocation,
-        run: &Run,
-        key: &RecordKey,
-        work: impl AsyncFnOnce(&Self) -> Result<T>,
-    ) -> Result<T> {
-        let taken = take_lock(invocation, key, &lock_owner(run)?).await?;
-        let id_if_new = new_stack_id(&invocation.settings.account, key, system::random()?);
-        // Taking over only enters the stack, with no work of its own. `work` follows below, as the last step.
-        let entered = Self::take_over(invocation, run, key, &taken, &id_if_new, async |_, _| Ok(())).await;
-        if let Err(error) = entered {
-            unlock_stack(invocation, key, &run.execution, &taken.nonce).await?;
-            return Err(error);
-        }
-
-        let stack = StackRef { nonce: Some(taken.nonce), ..StackRef::from(key) };
-        Self::work_and_close(invocation, run, &stack, async |session| {
-            if !session.found_journal.changes.is_empty() {
-                session.read_records().await?.save().await?;
-            }
-            // `work_and_close` keeps the lock after an error. The result is wrapped in `Ok`, so that the stack is
-            // unlocked even if `work` fails.
-            Ok(work(session).await)
-        })
-        .await?
-    }
-
-    /// Does the same as [`Session::with_own_lock`], but waits up to [`LOCK_TIMEOUT`] for a stack that is locked.
-    pub async fn with_own_lock_when_free<T>(
-        invocation: &Invocation,
-        run: &Run,
-        key: &RecordKey,
-        work: impl AsyncFn(&Self) -> Result<T>,
-    ) -> Result<T> {
-        let wait_until = system::now() + LOCK_TIMEOUT;
-        loop {
-            match Box::pin(Self::with_own_lock(invocation, run, key, &work)).await {
-                Err(error) if error.code() == Code::StackLocked && system::now() < wait_until => {
-                    system::sleep(settings::jitter(Duration::from_secs(1))).await;
-                }
-                other => return other,
-            }
-        }
     }
 
     /// Checks that the run holds the lock, renews it, stores a fence, and waits for earlier invocations.
@@ -397,69 +248,6 @@ impl Session {
             change.apply(&mut records.record);
         }
         Ok(())
-    }
-
-    /// Returns the journal entry that says that this invocation has ended.
-    fn end_entry(&self) -> Entry {
-        Entry::End { invocation: self.lease.invocation.clone() }
-    }
-
-    /// Stores that this invocation has ended with all of its work recorded. The checkpoint spares the next invocation
-    /// from reading the earlier entries.
-    async fn leave_with_checkpoint(&self) -> Result<()> {
-        self.journal.append(vec![self.end_entry(), self.journal.checkpoint()]).await
-    }
-
-    /// Leaves the stack with a checkpoint, or without one if that fails.
-    async fn leave(&self) -> Result<()> {
-        let leave_result = self.leave_with_checkpoint().await;
-        if leave_result.is_err() {
-            self.leave_after_failure().await;
-        }
-        leave_result
-    }
-
-    /// Writes the end of a failed invocation, so that the next invocation need not wait until the fence ends. There is
-    /// no checkpoint, because the journal may have changes that the record lacks.
-    ///
-    /// An error is ignored. For example, the write fails if another invocation has taken over the journal, and then
-    /// nobody waits for this entry.
-    async fn leave_after_failure(&self) {
-        let _stored = self.journal.append(vec![self.end_entry()]).await;
-    }
-
-    /// Removes the journal and then the lock, after all changes are saved in the state record. See [`Close`].
-    ///
-    /// The journal may have an open call, such as a create whose response never arrived. That call stays in the
-    /// journal, so that the next run can find out what became of it.
-    async fn close(&self) -> Result<()> {
-        self.journal.renew_if_due().await?;
-        let remainder = if self.journal.has_open_calls() {
-            JournalRemainder::Open {
-                number: self.journal.next_number(),
-                entries: vec![self.end_entry(), self.journal.checkpoint()],
-            }
-        } else {
-            JournalRemainder::Nothing
-        };
-        let effects = LockAndJournal { invocation: &self.invocation, key: &self.key };
-        let close = Box::pin(drive(&effects, Close::new(self.lease.clone(), remainder)));
-        self.journal.before_lease_ends(close).await
-    }
-
-    /// Ends the work of an invocation that has changed nothing. If it has created the journal, the journal is
-    /// removed.
-    async fn leave_unchanged(&self) -> Result<()> {
-        let did_journal_exist = self.found_journal.next_number > 0;
-        if did_journal_exist {
-            return self.journal.append(vec![self.end_entry()]).await;
-        }
-        self.journal.renew_if_due().await?;
-        let settings = &self.invocation.settings;
-        let journal = self.key.journal(&settings.prefix);
-        let keep_current = false;
-        let purge = self.invocation.aws.store.purge(&settings.state_bucket, &journal, keep_current);
-        self.journal.before_lease_ends(purge).await
     }
 }
 
