@@ -3,36 +3,35 @@
 //! [`Engine::recover`] finds out the outcome of each *open call* (the journal has its intent, but no outcome). It also
 //! reads each *doubtful* resource, which may be gone, for example after a failed delete. A resource whose create has
 //! failed half way is deleted.
+//!
+//! Two of its checks are parts of their own:
+//!
+//! - `taken` fails an open create whose resource somebody else has created.
+//! - `doubtful` takes a doubtful resource off the record if it is gone or foreign.
+
+mod doubtful;
+mod taken;
 
 use std::collections::BTreeSet;
 
 use crate::address::ResourceAddress;
-use crate::direct_calls::{self, Operation};
 use crate::error::Result;
 use crate::lifecycle::engine::{Engine, return_if_unfinished};
-use crate::lifecycle::host::Reach;
 use crate::lifecycle::phases::Worked;
 use crate::lifecycle::steps::StepEnd;
-use crate::name::PhysicalId;
 use crate::protocol::call::End;
-use crate::protocol::journal::{Entry, Outcome};
 use crate::protocol::recorded::{RecordedResource, all_recorded, put};
 use crate::protocol::stabilization::Stabilization;
-use crate::provider::{Intent, ProviderKind, Subject, choose};
-use crate::references::unadopted::Address;
+use crate::provider::Intent;
 use crate::repair::exposed_credentials;
 use crate::run::documents::done::{PlannedStep, Work};
 use crate::run::steps::apply::{OtherSteps, ends_invocation};
-use crate::schema;
-use crate::stack_plan::identity::{Described, PhysicalResource, ResourceIdentity};
-use crate::stack_plan::live::compare::compare;
-use crate::stack_plan::ownership::{Ownership, Taint};
+use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::rollback::retained::left_by_failed_deploys;
 use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::state::tree::NESTED;
-use crate::state::{Change, Record, ResourceState};
-use crate::value::Node;
+use crate::state::{Change, Record};
 
 /// Whether a record may be wrong, so that [`Engine::recover`] has to run before the plan.
 pub fn needs_recovery(record: &Record) -> bool {
@@ -150,156 +149,6 @@ impl Engine<'_> {
             // The resource exists, or could not be read. It stays on record in both cases.
             _ => Ok(()),
         }
-    }
-
-    /// Marks an open create as failed if somebody else has created the resource in the meantime. For example, a run
-    /// dies before it sends the create of a queue policy, and then another stack sets a policy on the same queue.
-    /// Sending the create again would overwrite that policy.
-    async fn fail_create_if_taken(&self, intent: &Intent) -> Result<()> {
-        // Cloud Control needs no check, because it refuses to create a resource that exists.
-        if intent.operation != Operation::Create
-            || intent.provider.is_some_and(ProviderKind::refuses_duplicates)
-        {
-            return Ok(());
-        }
-        // An API method, for example, has no tag of cdkd. So a repeated create takes any method in the same place for
-        // its own.
-        if direct_calls::children::needs_vacancy(&intent.type_name) {
-            return self.fail_create_if_child_exists(intent).await;
-        }
-        // For a type without an existence check, the create itself refuses a resource that lacks its tag.
-        if !direct_calls::has_existence_check(&intent.type_name) {
-            return Ok(());
-        }
-
-        let properties = Node::from_document(&intent.body)?.stored().unwrap_or_default();
-        let Some(wanted) = Described::from_properties(&intent.type_name, properties) else { return Ok(()) };
-        let Some(identifier) = self.find_existing(&wanted.type_name, &wanted.properties).await? else {
-            return Ok(());
-        };
-
-        if self.is_attachment_with_other_content(&wanted, &identifier).await?
-            || self.other_owner(&wanted.identity, Reach::EveryRecord).await?.is_some()
-        {
-            self.fail_open_create(intent).await?;
-        }
-        Ok(())
-    }
-
-    /// Whether an existing resource is an attachment, such as a queue policy, that lacks the `wanted` properties. A
-    /// single call writes a whole attachment. So if the content differs, somebody else has written it, and not the open
-    /// create.
-    async fn is_attachment_with_other_content(
-        &self,
-        wanted: &Described,
-        identifier: &PhysicalId,
-    ) -> Result<bool> {
-        if !wanted.identity.is_attachment() {
-            return Ok(false);
-        }
-
-        let state = ResourceState::new(&wanted.type_name, identifier);
-        let Some(live) = self.read(&state, &wanted.type_name, identifier).await? else { return Ok(false) };
-        let Some(schema) = schema::lookup(&wanted.type_name) else { return Ok(false) };
-        let differences = compare(&schema, &wanted.properties, None, &live);
-        // `deployed` lists the wanted properties that have another value in AWS.
-        Ok(!differences.deployed.is_empty())
-    }
-
-    /// Marks the open create of an API's child as failed if another stack has created an equal child. Sending it again
-    /// would take that child over.
-    async fn fail_create_if_child_exists(&self, intent: &Intent) -> Result<()> {
-        let properties = Node::from_document(&intent.body)?.stored().unwrap_or_default();
-        let identifier = match self.find_existing(&intent.type_name, &properties).await {
-            Ok(Some(identifier)) => identifier,
-            Err(error) if ends_invocation(&error) => return Err(error),
-            // If the API cannot be read, the create cannot take anything over either.
-            Ok(None) | Err(_) => return Ok(()),
-        };
-
-        if let Some(identity) =
-            ResourceIdentity::from_properties(&intent.type_name, Some(&identifier), &properties)
-            && self.other_owner(&identity, Reach::EveryRecord).await?.is_some()
-        {
-            self.fail_open_create(intent).await?;
-        }
-        Ok(())
-    }
-
-    /// Records an open create as failed, so that it is not sent again.
-    async fn fail_open_create(&self, intent: &Intent) -> Result<()> {
-        let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
-        self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
-        self.open_calls.borrow_mut().retain(|open| open.intent.id != intent.id);
-        Ok(())
-    }
-
-    /// [Rechecks](Self::recheck_if_doubtful) all resources of a logical id. A failed read is only logged, because a step that needs
-    /// the resource reads it again.
-    pub(crate) async fn recheck_all_doubtful(&self, address: &ResourceAddress) -> Result<()> {
-        // A stack policy protects a logical id. So a protected resource stays on record even if it is gone, until its
-        // successor has inherited the protection.
-        let can_leave = |recorded: &RecordedResource| recorded.is_pending || !recorded.state.is_protected();
-        for recorded in self.resources_of(address).into_iter().filter(can_leave) {
-            match self.recheck_if_doubtful(&recorded).await {
-                Err(error) if ends_invocation(&error) => return Err(error),
-                Err(error) => self.host.log_failure(address, &error),
-                Ok(_) => {}
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks which parts of a [doubtful](crate::state::ResourceState::is_doubtful) resource still exist and
-    /// belong to the stack, and takes the others off the record. Returns the remaining state, or `None` if the whole
-    /// resource has left the record.
-    pub(crate) async fn recheck_if_doubtful(
-        &self,
-        recorded: &RecordedResource,
-    ) -> Result<Option<ResourceState>> {
-        let mut state = recorded.state.clone();
-        if !state.is_doubtful() {
-            return Ok(Some(state));
-        }
-
-        for physical in self.physical_resources(&recorded.address, &recorded.state) {
-            let exists = self.may_exist(&state, &physical).await?;
-
-            // `Unproven` marks the remains of a failed create that may belong to somebody else. They stay on record
-            // here, because their delete checks the ownership, and warns if they stay in AWS.
-            let is_unproven = recorded.taint() == Some(Taint::Unproven);
-            let stays_on_record =
-                exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own);
-            if stays_on_record {
-                continue;
-            }
-
-            let consists_of_parts = schema::is_expanded(state.type_name());
-            if !consists_of_parts {
-                self.change_record(recorded.changes_to_remove()).await?;
-                return Ok(None);
-            }
-            // Only this part leaves the record, and the loop goes on with the others.
-            state.remove_part(&physical.identifier, &physical.type_name);
-            state.set_incomplete(true);
-        }
-
-        state.set_doubtful(false);
-        self.change_record(recorded.changes_to_store(state.clone())).await?;
-        Ok(Some(state))
-    }
-
-    /// Whether a physical resource exists, or cdkd has no way to read it. A resource has to stay on record until it is
-    /// deleted, so this is false only if a read does not find the resource.
-    async fn may_exist(&self, state: &ResourceState, physical: &PhysicalResource) -> Result<bool> {
-        // A resource that has stayed in an adopted CloudFormation stack is read through that stack, and may exist
-        // although the stack no longer lists it.
-        let is_readable = choose(Subject::Existing(state)).can_read_type(&physical.type_name)
-            && Address::from_state(state).is_none();
-        if !is_readable {
-            return Ok(true);
-        }
-        Ok(self.read(state, &physical.type_name, &physical.identifier).await?.is_some())
     }
 
     /// Puts on record what has become of a resource on which AWS still worked when its run ended (requirement
