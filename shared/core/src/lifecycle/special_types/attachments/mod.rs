@@ -9,46 +9,32 @@
 //! | entry point | is for |
 //! |---|---|
 //! | `write_shared_attachment` | a resource that is one attachment, such as a bucket policy |
-//! | `write_parts` | a resource of several attachments (*parts*), such as an `AWS::IAM::Policy` for two roles |
-//! | `merge_shared_items` | a resource with attachments in a list, such as the `Policies` of a role |
+//! | `write_parts`, in `parts` | a resource of several attachments (*parts*), such as an `AWS::IAM::Policy` for two roles |
+//! | `merge_shared_items`, in `list_items` | a resource with attachments in a list, such as the `Policies` of a role |
 //! | `leave_to_other_sharers` | the delete of a shared resource |
 //!
 //! A request carries the changes of the record: `then` for a success, and `otherwise` for a failure. A failed write may
 //! still have taken effect. So it marks its part as *stale* (AWS may not have the recorded properties), and its
 //! resource as *incomplete* (only partly written).
 
+mod list_items;
+mod parts;
+
 use serde_json::{Value, json};
 
 use crate::direct_calls::Operation;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, return_if_unfinished};
+use crate::lifecycle::engine::Engine;
 use crate::lifecycle::target::{Target, with_placeholders};
-use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{End, Request, attributes_of_identifier};
 use crate::protocol::recorded::{RecordedResource, put};
-use crate::provider::{Fault, ProviderKind};
+use crate::provider::Fault;
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath};
-use crate::secrets::placeholders::SecretPlaceholders;
 use crate::stack_plan::identity::{self, Described, PhysicalResource, ResourceIdentity};
 use crate::state::{Change, ResourceState};
-use crate::template::DeletionPolicy;
 use crate::value::Node;
-
-/// A part that the template wants.
-struct WantedPart {
-    /// The key under which the resource state lists the part.
-    key: String,
-    physical: PhysicalResource,
-}
-
-/// What has to happen to one part of a resource.
-#[derive(Clone, Copy)]
-enum PartChange<'p> {
-    Write { key: &'p str, part: &'p PhysicalResource },
-    Delete(&'p PhysicalResource),
-}
 
 /// Returns the properties that a resource state gives an attachment.
 fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
@@ -101,51 +87,6 @@ fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted:
         }
     }
     true
-}
-
-/// Returns the parts that the desired properties of a resource describe.
-fn wanted_parts(target: &Target<'_>) -> Vec<WantedPart> {
-    let mut wanted = Vec::new();
-    for part in schema::expand(target.type_name(), &target.desired).unwrap_or_default() {
-        let type_name: ResourceType = part.type_name.into();
-        let Some(identifier) = part.identifier else { continue };
-        let identifier: PhysicalId = identifier.into();
-
-        if let Some(identity) =
-            ResourceIdentity::from_properties(&type_name, Some(&identifier), &part.desired)
-        {
-            wanted.push(WantedPart {
-                key: part.key,
-                physical: PhysicalResource { identity, type_name, identifier },
-            });
-        }
-    }
-    wanted
-}
-
-/// Lists the writes of the wanted parts that are not up to date, and then the deletes of the unwanted parts.
-fn plan_part_changes<'p>(
-    wanted: &'p [WantedPart],
-    existing: &'p [PhysicalResource],
-    up_to_date: &[&PhysicalResource],
-) -> Vec<PartChange<'p>> {
-    let mut changes = Vec::new();
-    for WantedPart { key, physical } in wanted {
-        if up_to_date.iter().any(|part| part.identity == physical.identity) {
-            continue;
-        }
-        // An existing part is written under the type and the identifier with which it is on record.
-        let existing_part = existing.iter().find(|part| part.identity == physical.identity);
-        changes.push(PartChange::Write { key, part: existing_part.unwrap_or(physical) });
-    }
-
-    for part in existing {
-        let is_wanted = wanted.iter().any(|wanted_part| wanted_part.physical.identity == part.identity);
-        if !is_wanted {
-            changes.push(PartChange::Delete(part));
-        }
-    }
-    changes
 }
 
 impl Engine<'_> {
@@ -235,121 +176,6 @@ impl Engine<'_> {
         // Without `new_ids`, `send_create` never takes the name for new, and so checks whether the attachment exists.
         let no_new_ids = &[];
         self.send_create(request, no_new_ids, &after).await
-    }
-
-    /// Creates or updates a resource that consists of several *parts*, such as an `AWS::IAM::Policy` with one inline
-    /// policy per role. Unwanted parts are deleted last. The first call records the desired properties, and marks the
-    /// parts that do not have them yet as stale. It also records the `further_changes`.
-    pub(crate) async fn write_parts(
-        &self,
-        target: &Target<'_>,
-        state: &ResourceState,
-        mut further_changes: Vec<Change>,
-    ) -> Result<End> {
-        let id = target.address;
-        let mut wanted = wanted_parts(target);
-
-        // A rollback returns only to the parts that existed before the run. For example, an earlier deploy may have
-        // failed after it had written a policy to one of its two roles.
-        let parts_in_template = wanted.len();
-        if let Some(before) = target.state_to_restore {
-            let earlier_identities = identity::identities(id, before);
-            wanted.retain(|part| earlier_identities.contains(&part.physical.identity));
-        }
-        let lacks_parts = wanted.len() < parts_in_template;
-
-        // The state to record, which is updated after each part.
-        let mut next_state = target.state_after(state);
-        next_state.set_incomplete(lacks_parts);
-        next_state.copy_parts(state);
-        self.raise_rank(target, &mut next_state, wanted.iter().map(|part| &part.physical.identity));
-        // The physical id follows the name of the policy when that is set or changed.
-        if let Some(name) = target.desired["PolicyName"].as_str()
-            && state.properties()["PolicyName"] != name
-        {
-            next_state.set_physical_id(&name.into());
-        }
-
-        // An existing part needs no call if its properties and its rank stay the same.
-        let existing = self.physical_resources(id, state);
-        let is_up_to_date = |physical: &PhysicalResource| {
-            !state.is_stale(&physical.identifier)
-                && state.rank() == next_state.rank()
-                && properties_of_attachment(state, &physical.identity)
-                    == properties_of_attachment(&next_state, &physical.identity)
-        };
-        let (up_to_date, outdated): (Vec<_>, Vec<_>) =
-            existing.iter().partition(|physical| is_up_to_date(physical));
-
-        let parts_to_change = plan_part_changes(&wanted, &existing, &up_to_date);
-        for part in outdated {
-            next_state.set_stale(&part.identifier);
-        }
-
-        if parts_to_change.is_empty() {
-            return self.change_record([vec![put(id, next_state)], further_changes].concat()).await;
-        }
-
-        let mut recorded = RecordedResource::live(id, state);
-        for (position, change) in parts_to_change.iter().enumerate() {
-            let changes_for =
-                |state: &ResourceState| [vec![put(id, state.clone())], further_changes.clone()].concat();
-            let is_last = position + 1 == parts_to_change.len();
-            next_state.set_incomplete(lacks_parts || !is_last);
-
-            let end = match *change {
-                PartChange::Write { key, part } => {
-                    next_state.set_part(key, &part.type_name, &part.identifier);
-                    let mut after_failure = next_state.clone();
-                    after_failure.set_stale(&part.identifier);
-                    after_failure.set_incomplete(true);
-
-                    // `write_part` fills in the body.
-                    let no_body_yet = Value::Null;
-                    let request = Request {
-                        part: key.to_owned(),
-                        otherwise: changes_for(&after_failure),
-                        ..target.request(Operation::Update, no_body_yet, changes_for(&next_state))
-                    };
-                    self.write_part(target, &recorded, &next_state, part, request).await?
-                }
-                PartChange::Delete(part) => {
-                    next_state.remove_part(&part.identifier, &part.type_name);
-                    let changes = changes_for(&next_state);
-                    self.dispose_physical(&recorded, part, DeletionPolicy::Delete, changes).await?.end()
-                }
-            };
-            return_if_unfinished!(end);
-
-            // These changes have gone on record with the first call, and must not be made again.
-            further_changes.clear();
-            recorded.state = next_state.clone();
-        }
-        Ok(End::Done)
-    }
-
-    /// Updates a part, or creates it if it does not exist or the record has no entry for it. `request` is prepared for
-    /// the update. The create takes its changes for a success, but not those for a failure.
-    async fn write_part(
-        &self,
-        target: &Target<'_>,
-        recorded: &RecordedResource,
-        after: &ResourceState,
-        part: &PhysicalResource,
-        request: Request,
-    ) -> Result<End> {
-        if let Some(end) = self.update_attachment(recorded, Some(after), part, request.clone()).await? {
-            return Ok(end);
-        }
-
-        let (body, placeholders) = match properties_of_attachment(after, &part.identity) {
-            Some(properties) => with_placeholders(&properties)?,
-            None => (Value::Null, SecretPlaceholders::default()),
-        };
-        let operation = Operation::Create;
-        let type_name = part.type_name.clone();
-        let request = Request { operation, type_name, body, placeholders, otherwise: Vec::new(), ..request };
-        self.send_create(request, &target.new_ids, after).await
     }
 
     /// Gives up a shared physical resource without deleting it. An attachment gets the properties of the remaining
@@ -478,66 +304,5 @@ impl Engine<'_> {
             patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
         }
         Ok(Some(patch))
-    }
-
-    /// Prepares the update of a resource that has attachments in a list property, such as the `Policies` of a role. A
-    /// new item must not overwrite an attachment that the stack does not own. A shared item gets the properties with
-    /// the highest rank, and stays in the list even if this resource drops it.
-    ///
-    /// All three arguments are changed: `sent` gets the merged list, `after` (the state after a success) gets its new
-    /// rank, and `state` (the current one) notes that the list in AWS may differ from the record.
-    pub(crate) async fn merge_shared_items(
-        &self,
-        sent: &mut Target<'_>,
-        state: &mut ResourceState,
-        after: &mut ResourceState,
-    ) -> Result<()> {
-        // A type without such a list has nothing to merge.
-        let Some(embedded) = &facts(sent.type_name()).identity.embedded else { return Ok(()) };
-        let recorded = RecordedResource::live(sent.address, state);
-
-        // An item that is new to the whole stack must not exist in AWS yet.
-        let mut identities = identity::identities(sent.address, state);
-        let wanted_items = identity::embedded_attachments(state, &sent.desired);
-        for item in &wanted_items {
-            let is_new_to_resource = identities.insert(item.identity.clone());
-            if is_new_to_resource && self.other_entries_for(&item.identity, &recorded).is_empty() {
-                // Only the error matters here. It keeps the update from overwriting an item of somebody else.
-                self.check_vacancy(sent.address, item, ProviderKind::Service, state).await?;
-            }
-        }
-
-        let mut shared_identities = identities;
-        shared_identities.retain(|identity| {
-            identity.is_attachment() && !self.other_entries_for(identity, &recorded).is_empty()
-        });
-        if shared_identities.is_empty() {
-            return Ok(());
-        }
-
-        self.raise_rank(sent, after, &shared_identities);
-        // The list to send has the shared items, followed by the other items that the template wants.
-        let wanted_identities = wanted_items.iter().map(|item| &item.identity);
-        let unshared_identities = wanted_identities.filter(|identity| !shared_identities.contains(identity));
-        let mut items = Vec::new();
-        for identity in shared_identities.iter().chain(unshared_identities) {
-            let others = self.other_entries_for(identity, &recorded);
-            let writers = others.iter().map(|other| &other.state).chain([&*after]);
-            if let Some(Node::Map(mut item)) = last_written(writers, identity) {
-                // A list item has fewer fields than a separate resource. It does not name its role, for example.
-                item.retain(|name, _| embedded.fields.contains(&name.as_str()));
-                items.push(Node::Map(item));
-            }
-        }
-
-        let Node::Map(mut properties) = sent.desired_node() else { return Ok(()) };
-        properties.insert(embedded.list.to_owned(), Node::List(items));
-        (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
-        sent.desired = sent.placeholders.stored(&sent.body);
-
-        // The merged list differs from the recorded one, so the record does not tell what AWS has, neither now nor if
-        // the update fails. A property in `changed_by_hand` is sent even if the template has not changed it.
-        state.add_changed_by_hand([embedded.list]);
-        self.change_record(vec![put(sent.address, state.clone())]).await.map(drop)
     }
 }
