@@ -14,22 +14,26 @@
 //!
 //! To change the stack, read its `UnadoptedResources` with `from_template`, edit them with `insert` or `advance_removal`,
 //! and write them into the next template with `add_to`. `shared/aws/src/providers/adoption/unadopted.rs` does that.
-//! The adoption gets the first set from `after_adoption`.
+//!
+//! - `adoption` builds the first set of unadopted resources.
+//! - `custom_resources` writes the properties of a custom resource.
+//! - `release` compares the resources with the state record before a release.
+
+mod adoption;
+mod custom_resources;
+mod release;
 
 use serde_json::{Map, Value, json};
 
+pub use self::custom_resources::handler_properties;
 use super::extract::digest;
-use crate::address::ResourceAddress;
-use crate::error::{Code, Error, Result};
 use crate::schema;
-use crate::secrets::attribute_store::{self, store_named_in};
+use crate::secrets::attribute_store;
 use crate::secrets::used_attribute::UsedAttribute;
-use crate::state::{Record, ResourceState};
+use crate::state::ResourceState;
 use crate::template::cloudformation_only::TRANSFORM;
 use crate::template::for_cloudformation::macros;
 use crate::template::for_cloudformation::probes::{self, Probe};
-use crate::value::MASK;
-use crate::value::{Node, Secret};
 
 /// The key in the metadata of an unadopted resource and of its helpers, such as its probe secret. The object under this
 /// key has these fields:
@@ -101,77 +105,6 @@ impl<'a> Address<'a> {
     }
 }
 
-/// Returns the properties of a custom resource for the template of `stack`, or `None` if they cannot be expressed
-/// there.
-///
-/// CloudFormation does not resolve references to secrets for a custom resource. So a secret attribute of another
-/// resource is written as `Fn::GetAtt`, which works only if that resource is in the same stack.
-pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Option<Value> {
-    // A template cannot say that a secret is in another account or region, as it may be after `Fn::GetStackOutput`. Nor
-    // can it refer to a secret that AWS has generated, of which the record has only a mask.
-    if !properties.secrets().into_iter().all(is_plain_dynamic_reference) {
-        return None;
-    }
-
-    // The record has a secret attribute, such as a password that another custom resource returns, as a dynamic
-    // reference to an attribute store. For the resources in this stack, each such reference is paired with the
-    // `Fn::GetAtt` that returns the attribute.
-    let mut secret_attributes = Vec::new();
-    for (_, state) in record.resource_states() {
-        let Some(source) = Address::in_stack(state, stack) else {
-            continue;
-        };
-        for (name, value) in
-            state.attributes().into_iter().filter(|(_, value)| refers_to_attribute_store(value))
-        {
-            secret_attributes.push((value, json!({ "Fn::GetAtt": [source.logical_id, name] })));
-        }
-    }
-
-    // If a reference to an attribute store is left afterwards, its resource is outside of this stack, where
-    // `Fn::GetAtt` cannot reach it.
-    let expression = with_expressions(&properties.stored().ok()?, &secret_attributes);
-    if refers_to_attribute_store(&expression) { None } else { Some(expression) }
-}
-
-/// Whether the text of a dynamic reference says everything about a secret, so that a template can repeat it.
-fn is_plain_dynamic_reference(secret: &Secret) -> bool {
-    *secret == Secret::own(secret.token.as_str()) && secret.token != MASK
-}
-
-/// Whether a value has a dynamic reference to an *attribute store*, a secret in which cdkd keeps secret attributes.
-fn refers_to_attribute_store(value: &Value) -> bool {
-    crate::json::strings(value).any(|text| store_named_in(text).is_some())
-}
-
-/// Replaces recorded attributes by the expressions that return them. `attributes` pairs each recorded value with its
-/// `Fn::GetAtt`. If the value is only a part of a string, such as the password in a database URL, the string becomes an
-/// `Fn::Join`.
-fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
-    if let Some((_, expression)) = attributes.iter().find(|(recorded, _)| recorded == value) {
-        return expression.clone();
-    }
-
-    let replace_in = |value: &Value| with_expressions(value, attributes);
-    match value {
-        Value::Array(items) => items.iter().map(replace_in).collect(),
-        Value::Object(members) => members.iter().map(|(key, member)| (key, replace_in(member))).collect(),
-        Value::String(text) => {
-            for (recorded, expression) in attributes {
-                if let Some(recorded) = recorded.as_str()
-                    && let Some((before, after)) = text.split_once(recorded)
-                {
-                    let before = replace_in(&Value::from(before));
-                    let after = replace_in(&Value::from(after));
-                    return json!({ "Fn::Join": ["", [before, expression, after]] });
-                }
-            }
-            value.clone()
-        }
-        _ => value.clone(),
-    }
-}
-
 /// Returns the prefix that keeps the outputs of one resource apart from those of the others in the same stack.
 fn prefix_of_outputs(logical_id: &str) -> String {
     format!("{OUTPUT_PREFIX}{}", digest(&json!(logical_id)))
@@ -203,81 +136,12 @@ impl UnadoptedResources {
         unadopted
     }
 
-    /// Returns the resources that remain in `stack` after its adoption. `template` is the one that CloudFormation has
-    /// deployed. Each property with an intrinsic function gets its recorded value, so CloudFormation finds nothing to
-    /// change.
-    ///
-    /// # Errors
-    /// Returns `CannotAdopt` if such a value is a secret that the record does not have.
-    pub fn after_adoption(stack: &str, template: &Value, record: &Record) -> Result<Self> {
-        let mut unadopted = Self::default();
-        for (_, state) in record.resource_states() {
-            let Some(address) = Address::in_stack(state, stack) else { continue };
-            let logical_id = address.logical_id;
-            let properties = properties_after_adoption(address, state, template, record)?;
-
-            let mut resource = json!({ "Type": state.type_name(), "Properties": properties });
-            if let Some(policy) = state.update_replace_policy() {
-                resource["UpdateReplacePolicy"] = json!(policy);
-            }
-            let single_resource_template =
-                json!({ TRANSFORM: template[TRANSFORM], "Resources": { logical_id: resource } });
-            let no_update_yet = "";
-            unadopted.insert(logical_id, &single_resource_template, no_update_yet);
-        }
-        Ok(unadopted)
-    }
-
     pub fn is_empty(&self) -> bool {
         self.resources.is_empty()
     }
 
     pub fn has(&self, logical_id: &str) -> bool {
         self.resources.contains_key(logical_id)
-    }
-
-    /// Removes the `Address` from each resource that the record places in the CloudFormation stack `stack_name`, but
-    /// that is not among these resources. The resource itself stays in the record. `cdkdctl release` calls this before
-    /// `check_release`, which handles the opposite mismatch.
-    pub fn clear_stale_addresses(&self, stack_name: &str, record: &mut Record) {
-        let mut stale: Vec<(ResourceAddress, ResourceState)> = Vec::new();
-        for (id, state) in record.resource_states() {
-            if let Some(address) = Address::in_stack(state, stack_name)
-                && !self.has(address.logical_id)
-            {
-                stale.push((id.clone(), state.clone()));
-            }
-        }
-        for (id, mut state) in stale {
-            state.leave_stack();
-            record.put_resource(&id, state);
-        }
-    }
-
-    /// Refuses to release a stack to CloudFormation while the stack `name` has an unadopted resource that `record` no
-    /// longer lists. For example, `Db` has moved to another stack of the app, but CloudFormation still has it in
-    /// `Shop`. The release would deploy the app's template of `Shop`, which lacks `Db`. The new owner of `Db` could
-    /// then no longer change it.
-    ///
-    /// # Errors
-    /// Returns `CannotRelease`.
-    pub fn check_release(&self, name: &str, record: &Record) -> Result<()> {
-        let is_on_record = |logical_id: &str| {
-            let address = Address { stack: name, logical_id };
-            record.resource_states().any(|(_, state)| Address::from_state(state) == Some(address))
-        };
-        let mut unadopted_ids =
-            self.resources.values().filter_map(|resource| resource["Metadata"][OWNER_KEY]["of"].as_str());
-        let Some(unrecorded) = unadopted_ids.find(|logical_id| !is_on_record(logical_id)) else {
-            return Ok(());
-        };
-        let message = format!(
-            "the stack cannot go back to CloudFormation yet. `{unrecorded}` has stayed in the CloudFormation \
-             stack `{name}` since the adoption, but is no longer part of that stack in the app"
-        );
-        let hint = "if you moved the resource to another stack, move it back. If you removed it, deploy the app \
-             once more to delete it. Then release again";
-        Err(Error::new(Code::CannotRelease, message).hint(hint))
     }
 
     /// Returns the template of a proxy stack with these resources.
@@ -396,68 +260,18 @@ impl UnadoptedResources {
     }
 }
 
-/// Returns the properties that a resource has in the deployed `template`, with the recorded value in place of each
-/// expression that has an intrinsic function.
-fn properties_after_adoption(
-    Address { stack, logical_id }: Address<'_>,
-    state: &ResourceState,
-    template: &Value,
-    record: &Record,
-) -> Result<Map<String, Value>> {
-    let custom_properties = if schema::is_custom(state.type_name()) {
-        handler_properties(&state.parsed_properties(), stack, record)
-    } else {
-        None
-    };
-    let recorded_properties = custom_properties.as_ref().unwrap_or(state.properties());
-
-    let mut properties = Map::new();
-    let deployed_properties = template["Resources"][logical_id]["Properties"].as_object();
-    for (name, expression) in deployed_properties.into_iter().flatten() {
-        let value = if is_literal(expression) { Some(expression) } else { recorded_properties.get(name) };
-        // The record lacks a property whose expression gave `AWS::NoValue`.
-        let Some(value) = value else { continue };
-
-        // In `custom_properties`, the secrets are already expressions that CloudFormation can evaluate.
-        let is_from_record = custom_properties.is_none() && value != expression;
-        if is_from_record && value.to_string().contains(MASK) {
-            return Err(needs_secret(logical_id, name));
-        }
-        properties.insert(name.clone(), value.clone());
-    }
-    Ok(properties)
-}
-
 /// Returns the macro that a resource needs, as [`UnadoptedResources::insert`] has noted it.
 fn macro_of(resource: &Value) -> Option<&str> {
     resource["Metadata"][OWNER_KEY]["macro"].as_str()
 }
 
-/// Whether an expression has no intrinsic function.
-fn is_literal(expression: &Value) -> bool {
-    match expression {
-        Value::Array(items) => items.iter().all(is_literal),
-        Value::Object(members) => members
-            .iter()
-            .all(|(name, member)| name != "Ref" && !name.starts_with("Fn::") && is_literal(member)),
-        _ => true,
-    }
-}
-
-/// Returns the error for an unadopted resource that uses a secret of another resource, which leaves the stack.
-fn needs_secret(logical_id: &str, property: &str) -> Error {
-    let message = format!(
-        "`{logical_id}` has to stay in its CloudFormation stack, but gets a secret for `{property}` \
-         from a resource that moves to cdkd. So the stack cannot be adopted yet"
-    );
-    Error::new(Code::CannotAdopt, message)
-        .hint("pass the secret through Secrets Manager, with a dynamic reference, and deploy that with `cdk deploy` first")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::{Code, Result};
     use crate::references::proxy::{Proxy, is_proxy};
+    use crate::state::Record;
+    use crate::value::MASK;
 
     fn cluster(properties: Value) -> Result<UnadoptedResources> {
         let written =
