@@ -1,5 +1,8 @@
+use serde_json::{Value, json};
+
 use super::*;
 use crate::references::testing::key;
+use crate::state::tree::NESTED;
 use crate::template::cloudformation_only::WAIT_CONDITION;
 
 /// Plans without asking whether the templates have the resources of the records.
