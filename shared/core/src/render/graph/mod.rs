@@ -5,29 +5,33 @@
 //!
 //! `functions/strong-ref-scan/src/graph.rs` completes the picture before it renders it: `mark_stale_output_reads` needs the
 //! current outputs, and `retired_in_proxies` the importers that only CloudFormation knows.
+//!
+//! - `records` builds the picture.
+//! - `document` writes it as JSON.
+//! - `drawing` turns it into boxes and lines.
+//! - `text` writes DOT and Mermaid, and `page` writes HTML with the help of `layout` and `routes`.
 
+mod document;
+mod drawing;
 mod layout;
 mod page;
+mod records;
 mod routes;
 mod text;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::address::{ResourceAddress, StackPath};
-use crate::error::{Code, Error, Result};
+pub use self::document::PictureView;
+use self::drawing::{Drawing, Line, LineKey};
+pub use self::records::from_records;
+use crate::address::ResourceAddress;
 use crate::name::{ExportName, RecordKey};
 use crate::references::edges::Extract;
-use crate::references::export_state::root_stack_of;
-use crate::references::extract::{RecordReferences, digest};
-use crate::references::imports::RecordedReads;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Outputs};
-use crate::references::scan::repair_hint;
-use crate::references::scan::unknown_imports_warning;
-use crate::state::{CfnImport, Import, OutputRead};
 
 /// The form in which a picture is returned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::IntoStaticStr)]
@@ -85,28 +89,6 @@ pub struct Retired {
     is_in_proxy: bool,
 }
 
-/// The part of [`Picture::to_json`] that `cdkdctl status` reads to show the retired exports.
-#[derive(Debug, Default, Deserialize)]
-pub struct PictureView {
-    stacks: Vec<StackView>,
-}
-
-#[derive(Debug, Deserialize)]
-struct StackView {
-    #[serde(flatten)]
-    key: RecordKey,
-    #[serde(default)]
-    retired: Vec<Retired>,
-}
-
-impl PictureView {
-    /// Returns the retired exports of a stack and of its nested stacks.
-    pub fn retired(&self, root: &RecordKey) -> Vec<&Retired> {
-        let tree = self.stacks.iter().filter(|stack| root_stack_of(&stack.key) == *root);
-        tree.flat_map(|stack| &stack.retired).collect()
-    }
-}
-
 /// An export or output that a stack reads from another one.
 #[derive(Clone, Debug, PartialEq)]
 struct Read {
@@ -143,128 +125,6 @@ enum Kind {
     OutputRead,
     /// An `Fn::ImportValue` whose value came from CloudFormation.
     CfnImport,
-}
-
-/// The references of one stack, from a record that could be read in full.
-struct StackReferences<'r> {
-    record: &'r RecordReferences,
-    reads: &'r RecordedReads,
-}
-
-type ReferencesByStack<'r> = BTreeMap<&'r RecordKey, StackReferences<'r>>;
-
-/// Creates a picture from the records of all stacks.
-///
-/// # Errors
-/// Returns [`Code::StrongReferenceScanIncomplete`], which names a record that cannot be read. A picture
-/// without it would look complete.
-pub fn from_records<'r>(
-    records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
-) -> Result<Picture> {
-    let mut all_stacks = ReferencesByStack::new();
-    for (key, record) in records {
-        let record = record.map_err(|error| unreadable(key, error))?;
-        let reads = record.reads.as_ref().map_err(|error| unreadable(key, error))?;
-        all_stacks.insert(key, StackReferences { record, reads });
-    }
-
-    let mut stacks = Vec::new();
-    let mut with_unknown_imports = Vec::new();
-    for (&key, stack) in &all_stacks {
-        // Records before version 4 do not say what their stack imports.
-        if !stack.record.says_imports {
-            with_unknown_imports.push(key.clone());
-        }
-        stacks.push(StackNode {
-            key: key.clone(),
-            exports: stack.record.exports.keys().cloned().collect(),
-            withdrawing: stack.record.withdrawing.clone(),
-            retired: retired_exports(key, stack.record, &all_stacks),
-            reads: reads_of_stack(stack, &all_stacks),
-        });
-    }
-
-    let warnings =
-        unknown_imports_warning("what these stacks import", &with_unknown_imports).into_iter().collect();
-    Ok(Picture { stacks, warnings })
-}
-
-/// Returns the exports and outputs that a stack reads from other stacks.
-fn reads_of_stack(stack: &StackReferences<'_>, all_stacks: &ReferencesByStack<'_>) -> Vec<Read> {
-    let mut reads = Vec::new();
-    for Import { export_name, source_stack, source_region } in &stack.reads.imports {
-        let source = ReadSource::parse(source_stack, source_region);
-        let producer = record_of_source(&source, all_stacks);
-        reads.push(Read::for_import(ExportName::borrowed(export_name), source, stack.record, producer));
-    }
-
-    for read in &stack.reads.output_reads {
-        let OutputRead { source_stack, source_region, output_name } = read;
-        let source = ReadSource::parse(source_stack, source_region);
-        let missing = record_of_source(&source, all_stacks).is_none();
-        // If the value came from a stack of CloudFormation, no record is to be expected. Such a read is not shown.
-        if missing && stack.reads.is_from_cloudformation(read) {
-            continue;
-        }
-        reads.push(Read { missing, ..Read::new(Kind::OutputRead, output_name, source) });
-    }
-
-    for CfnImport { export_name, source_region } in &stack.reads.cfn_imports {
-        let source = ReadSource::CloudFormation(source_region.clone());
-        reads.push(Read::new(Kind::CfnImport, export_name, source));
-    }
-    reads
-}
-
-fn record_of_source<'r>(
-    source: &ReadSource,
-    all_stacks: &ReferencesByStack<'r>,
-) -> Option<&'r RecordReferences> {
-    let ReadSource::Stack(key) = source else { return None };
-    all_stacks.get(key).map(|stack| stack.record)
-}
-
-/// Returns the retired exports of the stack `key`, each with the stacks that still import it.
-fn retired_exports(
-    key: &RecordKey,
-    record: &RecordReferences,
-    all_stacks: &ReferencesByStack<'_>,
-) -> Vec<Retired> {
-    let mut retired = Vec::new();
-    for (export, resources) in &record.retired {
-        retired.push(Retired {
-            export: export.clone(),
-            resources: resources.clone(),
-            importers: importers_of(export, key.region.as_str(), all_stacks),
-            is_in_proxy: all_stacks.get(&root_stack_of(key)).is_some_and(|root| root.record.has_proxy),
-        });
-    }
-    retired
-}
-
-fn importers_of(
-    export: &ExportName,
-    region: &str,
-    all_stacks: &ReferencesByStack<'_>,
-) -> BTreeSet<RecordKey> {
-    let mut importers = BTreeSet::new();
-    for (&key, stack) in all_stacks {
-        let imports = &stack.reads.imports;
-        if imports.iter().any(|import| import.export_name == *export && region == import.source_region) {
-            importers.insert(key.clone());
-        }
-    }
-    importers
-}
-
-fn unreadable(key: &RecordKey, error: &Error) -> Error {
-    Error::new(
-        Code::StrongReferenceScanIncomplete,
-        format!("the references of {key} to other stacks cannot be determined: {}", error.message()),
-    )
-    .hint(repair_hint(key, error))
-    .detail("stack", key.stack.as_str())
-    .detail("region", key.region.as_str())
 }
 
 impl Picture {
@@ -308,231 +168,18 @@ impl Picture {
             Format::Html => page::html(self).into(),
         }
     }
-
-    /// Returns a document of this form. A field with `?` is left out if it is false or empty.
-    ///
-    /// ```text
-    /// {stacks: [{stack, region,
-    ///            imports: [{export, stack, region, stale?, missing?, retired?}],
-    ///            outputReads: [{output, stack, region, stale?, missing?}],
-    ///            cfnImports: [{export, region}],
-    ///            exports: [name],
-    ///            withdrawing: [name],
-    ///            retired?: [{export, resources, importers}]}],
-    ///  warnings: [text]}
-    /// ```
-    ///
-    /// Only `imports` protect their producers. `stale` means that the stack was deployed with an earlier value, and
-    /// `missing` that the source is not there or lacks the export. `exports` are the names that others can import now.
-    pub fn to_json(&self) -> Value {
-        let stacks: Vec<Value> = self.stacks.iter().map(StackNode::to_json).collect();
-        json!({ "stacks": stacks, "warnings": self.warnings })
-    }
-}
-
-impl StackNode {
-    fn to_json(&self) -> Value {
-        let reads_of_kind = |kind: Kind| -> Vec<Value> {
-            let reads = self.reads.iter().filter(|read| read.kind == kind);
-            reads.map(Read::to_json).collect()
-        };
-        let mut document = json!({
-            "stack": self.key.stack.as_str(),
-            "region": self.key.region.as_str(),
-            "imports": reads_of_kind(Kind::Import),
-            "outputReads": reads_of_kind(Kind::OutputRead),
-            "cfnImports": reads_of_kind(Kind::CfnImport),
-            "exports": self.exports,
-            "withdrawing": self.withdrawing,
-        });
-        if !self.retired.is_empty() {
-            document["retired"] = json!(self.retired);
-        }
-        document
-    }
-}
-
-impl ReadSource {
-    fn parse(stack: &str, region: &str) -> Self {
-        match RecordKey::parse(stack, region) {
-            Ok(key) => Self::Stack(key),
-            Err(_) => Self::InvalidName(stack.to_owned(), region.to_owned()),
-        }
-    }
-}
-
-impl Read {
-    /// Describes an import of the stack `consumer`. `producer` is the record of the exporting stack, if it has one.
-    fn for_import(
-        export_name: &ExportName,
-        source: ReadSource,
-        consumer: &RecordReferences,
-        producer: Option<&RecordReferences>,
-    ) -> Self {
-        let read = Self::new(Kind::Import, export_name.as_str(), source);
-        let Some(producer) = producer else { return Self { missing: true, ..read } };
-
-        let value = producer.exports.get(export_name.as_str());
-        let digest_at_last_deploy = consumer.built_on.get(export_name.as_str());
-        let stale = match (value, digest_at_last_deploy) {
-            // The export is missing or withdrawn, so there is no current value to compare with.
-            (None, _) => false,
-            (Some(value), Some(used_digest)) => digest(value) != *used_digest,
-            // The consumer has not recorded which value it uses. The import then counts as stale if the producer lists
-            // the export as `superseded`: its value has changed, and some consumer may still have the old one.
-            (Some(_), None) => producer.superseded.contains(export_name),
-        };
-
-        let is_withdrawn = producer.withdrawing.contains(export_name);
-        Self {
-            stale,
-            missing: value.is_none() && !is_withdrawn,
-            retired: producer.retired.contains_key(export_name),
-            ..read
-        }
-    }
-
-    fn new(kind: Kind, name: &str, source: ReadSource) -> Self {
-        Self { kind, name: name.to_owned(), source, stale: false, missing: false, retired: false }
-    }
-
-    fn to_json(&self) -> Value {
-        let name_field = if self.kind == Kind::OutputRead { "output" } else { "export" };
-        let mut document = match &self.source {
-            ReadSource::Stack(key) => {
-                json!({ name_field: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
-            }
-            ReadSource::CloudFormation(region) => json!({ name_field: self.name, "region": region }),
-            ReadSource::InvalidName(stack, region) => {
-                json!({ name_field: self.name, "stack": stack, "region": region })
-            }
-        };
-        for (field, is_set) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
-            if is_set {
-                document[field] = json!(true);
-            }
-        }
-        document
-    }
-
-    /// Returns a short text that says what is wrong with the reference, if anything is. The summary in `page.rs` counts
-    /// the problems by these exact texts.
-    fn problem(&self) -> Option<&'static str> {
-        if self.missing {
-            Some("missing")
-        } else if self.stale {
-            Some("old value")
-        } else if self.retired {
-            Some("retired")
-        } else {
-            None
-        }
-    }
-}
-
-/// Returns `Queues` for the logical id `QueuesNestedStackQueuesNestedStackResource1A2B3C4D`, and any other id as it is.
-fn without_nested_stack_suffix(logical_id: &str) -> &str {
-    match logical_id.split_once("NestedStack") {
-        Some((construct_name, rest))
-            if !construct_name.is_empty() && rest.contains("NestedStackResource") =>
-        {
-            construct_name
-        }
-        _ => logical_id,
-    }
-}
-
-/// A box of the drawing: a stack with a record, or a source that only the record of another stack names.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Vertex {
-    name: String,
-    region: String,
-}
-
-impl Vertex {
-    fn new(key: &RecordKey) -> Self {
-        Self { name: key.stack.to_string(), region: key.region.to_string() }
-    }
-
-    /// Returns the name with short ids for nested stacks, such as `Web~Queues`. See `without_nested_stack_suffix`.
-    fn short_name(&self) -> String {
-        let (root, nested) = StackPath::split_stack_name(&self.name);
-
-        let mut short = StackPath::ROOT.child(without_nested_stack_suffix(root));
-        for logical_id in nested.segments() {
-            short = short.child(without_nested_stack_suffix(&logical_id));
-        }
-        short.to_string()
-    }
-
-    /// Returns the box for the stack from which a value is read. All CloudFormation stacks of a region share one box.
-    fn for_source(source: &ReadSource) -> Self {
-        match source {
-            ReadSource::Stack(key) => Self::new(key),
-            ReadSource::CloudFormation(region) => {
-                Self { name: "CloudFormation".to_owned(), region: region.clone() }
-            }
-            ReadSource::InvalidName(stack, region) => Self { name: stack.clone(), region: region.clone() },
-        }
-    }
-}
-
-/// A line of the drawing. It stands for all values that a stack reads from another one with the same kind and the same
-/// problem. For example, three imports share a line, and a fourth with an old value gets its own.
-struct Line<'p> {
-    kind: Kind,
-    problem: Option<&'static str>,
-    names: Vec<&'p str>,
-}
-
-/// What all reads of one [`Line`] have in common.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct LineKey {
-    /// The index of the box that reads.
-    from: usize,
-    /// The index of the box that it reads from.
-    to: usize,
-    kind: Kind,
-    problem: Option<&'static str>,
-}
-
-/// The boxes, and the lines between them.
-struct Drawing<'p> {
-    /// Each box, with its stack if that has a state record.
-    vertices: Vec<(Vertex, Option<&'p StackNode>)>,
-    lines: BTreeMap<LineKey, Line<'p>>,
-}
-
-impl<'p> Drawing<'p> {
-    fn new(picture: &'p Picture) -> Self {
-        let mut vertices: BTreeMap<Vertex, Option<&StackNode>> = BTreeMap::new();
-        for stack in &picture.stacks {
-            vertices.insert(Vertex::new(&stack.key), Some(stack));
-            for read in &stack.reads {
-                vertices.entry(Vertex::for_source(&read.source)).or_default();
-            }
-        }
-
-        // Each stack and each source has a box by now, so the lookups in `positions` always succeed.
-        let positions: BTreeMap<Vertex, usize> = vertices.keys().cloned().zip(0..).collect();
-        let mut lines: BTreeMap<_, Line<'_>> = BTreeMap::new();
-        for stack in &picture.stacks {
-            let from = positions.get(&Vertex::new(&stack.key)).copied().unwrap_or_default();
-            for read in &stack.reads {
-                let to = positions.get(&Vertex::for_source(&read.source)).copied().unwrap_or_default();
-                let problem = read.problem();
-                let key = LineKey { from, to, kind: read.kind, problem };
-                let empty_line = Line { kind: read.kind, problem, names: Vec::new() };
-                lines.entry(key).or_insert(empty_line).names.push(&read.name);
-            }
-        }
-        Self { vertices: vertices.into_iter().collect(), lines }
-    }
 }
 
 #[cfg(test)]
+use self::drawing::Vertex;
+
+#[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::error::{Code, Result};
+    use crate::references::extract::{RecordReferences, digest};
     use crate::references::testing::{consumer, key, producer, record, record_of};
     use crate::state::Record;
 
