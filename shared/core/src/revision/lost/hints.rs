@@ -1,0 +1,77 @@
+//! Says what is wrong with a lost record, and what to do about it or about a missing state bucket. Start at
+//! [`Loss::describe`].
+
+use super::Loss;
+use crate::name::RecordKey;
+use crate::next_command::NextCommand;
+
+impl Loss {
+    /// Returns a sentence about the record of a stack.
+    pub fn describe(self, key: &RecordKey) -> String {
+        let problem = match self {
+            Self::Missing => "is missing, although cdkd deployed the stack and did not remove it",
+            Self::Damaged => "is damaged",
+            Self::OfAnotherStack => "names another stack or region, so it may have been copied from there",
+            Self::Older => "is older than the last version that cdkd wrote",
+        };
+        format!("the state record of {key} {problem}")
+    }
+
+    /// Returns the hint for the case that the bucket still has a version to restore.
+    pub(crate) fn hint_to_restore(self, key: &RecordKey) -> String {
+        let restore =
+            format!("{} restores the last version that cdkd wrote", NextCommand::restore_state(key));
+        match self {
+            Self::Damaged => restore,
+            Self::Missing => {
+                format!("{restore}; if the stack is gone and cdkd should forget it, add `--accept`")
+            }
+            Self::OfAnotherStack | Self::Older => {
+                format!(
+                    "{restore}; to go on with the record that is in the bucket now instead, add `--accept` \
+                 to that command"
+                )
+            }
+        }
+    }
+
+    /// Returns the hint for the case that no version is left to restore.
+    pub(crate) fn hint_to_accept(self, key: &RecordKey) -> String {
+        let accept = NextCommand::accept_state(key);
+        let without_copy = match self {
+            Self::Missing => format!("to let cdkd forget the stack, run {accept}"),
+            Self::Damaged => {
+                format!("to let cdkd forget the stack, delete the record from the bucket, and run {accept}")
+            }
+            Self::OfAnotherStack | Self::Older => {
+                format!("to go on with the record that is in the bucket now, run {accept}")
+            }
+        };
+        format!(
+            "the state bucket has no version of the record to restore, so only a backup can bring it back; {without_copy}"
+        )
+    }
+}
+
+/// How [`without_state_bucket`] begins, also in earlier versions of cdkd.
+pub const STATE_BUCKET_DELETED: &str = "if the state bucket was deleted";
+
+/// Says what to do if the state bucket does not exist.
+pub fn without_state_bucket() -> String {
+    format!(
+        "{STATE_BUCKET_DELETED}, set the installation's parameter `StateBucket` to a backup of it. Without \
+         a backup, {} creates an empty bucket. cdkd then knows none of your stacks, and each deploy creates \
+         all resources of its stacks a second time",
+        NextCommand::bootstrap(None)
+    )
+}
+
+/// Returns what to do about a bucket that does not exist. The state bucket may have any name, so a bucket counts as the
+/// state bucket unless it has the name of one of cdkd's other buckets.
+pub fn missing_bucket_hint(bucket: &str) -> String {
+    let purposes = ["runs", "uploads", "responses", "assets"];
+    if purposes.iter().any(|purpose| bucket.starts_with(&format!("cdkd-{purpose}-"))) {
+        return format!("run {} to create cdkd's buckets", NextCommand::bootstrap(None));
+    }
+    without_state_bucket()
+}
