@@ -11,9 +11,10 @@ use super::*;
 use crate::assets::table::AssetRedirections;
 use crate::assets::testing;
 use crate::error::{Code, Result};
+use crate::provider::ProviderKind;
 use crate::run::documents::plan::PlanDocument;
 use crate::secrets::placeholders;
-use crate::state::{PendingDelete, ProvisionedBy, Record};
+use crate::state::{PendingDelete, ProvisionedBy, Record, ResourceState};
 use crate::template::{self, DeletionPolicy, ParameterSources, PseudoParameters, Template};
 
 struct Case {
