@@ -11,20 +11,32 @@
 //! For example, a template sets `{A: 1}`, an earlier check saw `{A: 1, B: 5}`, and AWS now has `{A: 2, B: 6}`. The
 //! lenient comparison finds `A`, which is drift. It takes `B` for a default of AWS. The exact one finds `B`, which goes
 //! into `Differences::others`. It finds `A` too, but a location is reported only once.
+//!
+//! - `walk` makes one comparison, value by value.
+//! - `location` names the place of a value.
+//! - `secrets` masks the secrets, and finds their places.
+
+mod location;
+mod secrets;
+mod walk;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
+use self::location::PropertyLocation;
+pub use self::secrets::deployed;
+use self::secrets::has_secret_at;
+pub(crate) use self::secrets::locations_with_secrets;
+use self::walk::Comparison;
 use super::owners::is_list_of_resources;
-use super::same::{is_same_scalar, parse_embedded_json};
-use super::shown::{HIDDEN, is_user_defined, shown};
+use super::same::parse_embedded_json;
+use super::shown::shown;
 use crate::direct_calls::children::without_mark;
 use crate::json::scalar;
 use crate::resource_types::facts;
 use crate::schema::TypeSchema;
 use crate::stack_plan::shared_lists;
-use crate::state::ResourceState;
-use crate::value::{MASK, Node};
+use crate::value::MASK;
 
 /// A value that has changed in AWS.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -47,41 +59,6 @@ pub struct Differences {
     /// Changes that do not count as drift. Either no template sets the property, or AWS or another resource may change
     /// it, as auto scaling changes the `DesiredCount` of an ECS service.
     pub others: Vec<Difference>,
-}
-
-/// Members that tell the items of a list apart. AWS returns most lists in an order of its own
-/// (cloudformation-coverage-roadmap issue 1369).
-const ITEM_KEY_MEMBERS: [&str; 12] = [
-    "Key",
-    "Name",
-    "Id",
-    "Sid",
-    "AttributeName",
-    "IndexName",
-    "PolicyName",
-    "RuleName",
-    "PathPattern",
-    "ErrorCode",
-    "DeviceName",
-    "ContainerName",
-];
-
-/// The properties with event patterns. There `7` and `"7"` match different events, and AWS returns the types unchanged. In other
-/// documents without a schema, such as policies, AWS changes the types of values.
-const EVENT_PATTERN_PROPERTIES: [&str; 3] = ["EventPattern", "FilterCriteria", "FilterPolicy"];
-
-/// Returns the properties of a resource state, with [`MASK`] in the place of each text that has a secret.
-pub fn deployed(state: &ResourceState) -> Value {
-    masked(&state.parsed_properties())
-}
-
-fn masked(node: &Node) -> Value {
-    match node {
-        Node::Text(text) if text.secrets().next().is_some() => MASK.into(),
-        Node::List(items) => items.iter().map(masked).collect(),
-        Node::Map(members) => members.iter().map(|(name, node)| (name.clone(), masked(node))).collect(),
-        other => other.stored().unwrap_or_default(),
-    }
 }
 
 /// Compares the `live` properties with the deployed ones, and with the live properties of an earlier drift check.
@@ -209,33 +186,6 @@ pub fn observed(schema: &TypeSchema, deployed: &Value, live: &Value) -> Value {
     shown(schema, &mut Vec::new(), &observed, &has_secret)
 }
 
-/// Returns the paths within a property that [`compare`] skips because they have secrets, although AWS may return them.
-/// An example is `Environment.Variables.PASSWORD`. The search for hotfixes lists these paths as not compared.
-pub(crate) fn locations_with_secrets(schema: &TypeSchema, deployed: &Value, property: &str) -> Vec<String> {
-    let comparable = comparable(schema, &with_substitutions(deployed));
-    let mut locations = Vec::new();
-    collect_masks(&PropertyLocation::default().member(property), &comparable[property], &mut locations);
-    locations.dedup();
-    locations
-}
-
-fn collect_masks(location: &PropertyLocation, value: &Value, locations: &mut Vec<String>) {
-    match value {
-        Value::Object(members) => {
-            for (name, member) in members {
-                collect_masks(&location.member(name), member, locations);
-            }
-        }
-        Value::Array(items) => {
-            for item in items {
-                collect_masks(&location.item(key_of(item).as_deref()), item, locations);
-            }
-        }
-        Value::String(text) if text == MASK => locations.push(location.name.clone()),
-        _ => {}
-    }
-}
-
 /// Returns the names of the properties in which these differences are.
 pub fn changed_properties(differences: &[Difference]) -> impl Iterator<Item = &str> {
     differences.iter().filter_map(|difference| difference.property.split(['.', '[']).next())
@@ -281,329 +231,6 @@ fn has_value_at(properties: &Value, path: &[String]) -> bool {
     }
 }
 
-/// Whether the deployed properties have a secret at a path, or in a parent of it.
-fn has_secret_at(deployed: &Value, path: &[String]) -> bool {
-    if deployed == MASK {
-        return true;
-    }
-    let Some((segment, rest)) = path.split_first() else { return false };
-    match deployed {
-        Value::Object(members) => members.get(segment).is_some_and(|value| has_secret_at(value, rest)),
-        Value::Array(items) => items.iter().any(|item| has_secret_at(item, rest)),
-        _ => false,
-    }
-}
-
-/// The location of a value in the properties.
-#[derive(Clone, Debug, Default)]
-struct PropertyLocation {
-    /// The location as reports show it, such as `Tags[team].Value`.
-    name: String,
-    /// The names on the way to it, with `*` for the items of a list, such as `["Tags", "*", "Value"]`. The schema and
-    /// the facts of the type are consulted with this form.
-    path: Vec<String>,
-    /// Whether it is in a document such as a policy, to which AWS adds nothing.
-    in_document: bool,
-}
-
-impl PropertyLocation {
-    /// Returns the name of the top-level property.
-    fn top(&self) -> &str {
-        self.path.first().map_or("", String::as_str)
-    }
-
-    fn member(&self, name: &str) -> Self {
-        let mut member = self.clone();
-        if !member.name.is_empty() {
-            member.name.push('.');
-        }
-        member.name.push_str(name);
-        member.path.push(name.to_owned());
-        member
-    }
-
-    fn item(&self, key: Option<&str>) -> Self {
-        let mut item = self.clone();
-        if let Some(key) = key {
-            item.name = format!("{}[{key}]", item.name);
-        }
-        item.path.push("*".to_owned());
-        item
-    }
-}
-
-/// Walks through two sets of properties, and collects their differences.
-struct Comparison<'c> {
-    schema: &'c TypeSchema,
-    /// The properties as they were deployed, with [`MASK`] in the place of secrets. They are not a side of the
-    /// comparison here: `report` uses them to hide the live values in the places of secrets.
-    deployed: &'c Value,
-    /// Whether this is the exact comparison, in which both sides come from AWS. In the lenient one, `before` comes from
-    /// the template, and AWS may have added values to it, or may not return all of them.
-    is_exact: bool,
-}
-
-type LocatedDifferences = Vec<(PropertyLocation, Difference)>;
-
-/// Whether a value is a policy of IAM or a statement of one.
-fn is_policy(value: &Value) -> bool {
-    if is_policy_statement(value) {
-        return true;
-    }
-    match value.get("Statement") {
-        Some(Value::Array(statements)) => statements.iter().any(is_policy_statement),
-        Some(statement) => is_policy_statement(statement),
-        None => false,
-    }
-}
-
-fn is_policy_statement(value: &Value) -> bool {
-    value.get("Effect").is_some()
-}
-
-/// Whether a value stands for a secret, and so cannot be compared. `MASK` replaces a known secret, and `HIDDEN` a live
-/// text that may be one.
-fn is_hidden(value: &Value) -> bool {
-    value == MASK || value == HIDDEN
-}
-
-impl Comparison<'_> {
-    fn differences(&self, before: &Value, now: &Value) -> LocatedDifferences {
-        let mut differences_found = Vec::new();
-        self.compare_values(&PropertyLocation::default(), before, now, &mut differences_found);
-        differences_found
-    }
-
-    /// Compares two values of any kind, and adds their differences to `differences_found`.
-    fn compare_values(
-        &self,
-        location: &PropertyLocation,
-        before: &Value,
-        now: &Value,
-        differences_found: &mut LocatedDifferences,
-    ) {
-        if is_hidden(before) || is_hidden(now) {
-            return;
-        }
-        if self.is_equivalent(location, before, now) {
-            return;
-        }
-
-        let mut location = location.clone();
-        location.in_document |= self.starts_document(&location, before, now);
-
-        match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
-            (Value::Object(before), Value::Object(now)) => {
-                self.compare_objects(&location, before, now, differences_found);
-            }
-            (Value::Array(before), Value::Array(now)) => {
-                self.compare_lists(&location, before, now, differences_found);
-            }
-            // In policies, a value may stand for a list with one item.
-            (Value::Array(before), now) if let [only_item] = before.as_slice() => {
-                self.compare_values(&location.item(None), only_item, now, differences_found);
-            }
-            (before, Value::Array(now)) if let [only_item] = now.as_slice() => {
-                self.compare_values(&location.item(None), before, only_item, differences_found);
-            }
-            (before, now) if is_nothing(before) && is_nothing(now) => {}
-            (before, now) => self.report_if_relevant(&location, Some(before), Some(now), differences_found),
-        }
-    }
-
-    /// Whether two values are equal, or are two spellings of the same scalar. `false` does not mean that they differ,
-    /// because `compare_values` then looks at their parts.
-    fn is_equivalent(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
-        // In an event pattern, `7` differs from `"7"`. `is_same_scalar` takes them for the same, even inside objects
-        // and lists. So it is not asked about a value that may contain a pattern: the caller compares the parts of an
-        // object or a list, and reports a scalar whose type has changed. An empty path stands for all properties, which
-        // may include a pattern.
-        let may_be_pattern = location.path.is_empty() || EVENT_PATTERN_PROPERTIES.contains(&location.top());
-        let is_nested = before.is_object() || before.is_array();
-        let changes_type = before.is_string() != now.is_string();
-        if may_be_pattern && (is_nested || changes_type) {
-            return false;
-        }
-
-        // The item of a list goes by the name of its list.
-        let member_name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
-        is_same_scalar(member_name, before, now, is_user_defined(self.schema, &location.path))
-    }
-
-    /// Whether the value at a location is a document: a policy, or JSON inside a text. AWS returns a document whole, so a missing
-    /// or added member is a change.
-    fn starts_document(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
-        // Some services add defaults even to JSON inside a text, as AWS adds a type to each rule of a cost category.
-        // Such a text is no document.
-        let is_text = before.is_string() || now.is_string();
-        if is_text && !facts(&self.schema.type_name).drift.adds_to_documents {
-            return true;
-        }
-        // The properties as a whole never count as a policy.
-        !location.path.is_empty() && is_policy(before)
-    }
-
-    fn compare_objects(
-        &self,
-        location: &PropertyLocation,
-        before: &Map<String, Value>,
-        now: &Map<String, Value>,
-        differences_found: &mut LocatedDifferences,
-    ) {
-        // A switch from `{"Allow": {}}` to `{"Block": {}}` is reported as a whole. Member by member, both sides would
-        // look empty, and so equal.
-        if !location.path.is_empty() && is_other_choice(before, now) {
-            return self.report(
-                location,
-                Some(&before.clone().into()),
-                Some(&now.clone().into()),
-                differences_found,
-            );
-        }
-
-        // AWS adds defaults to most objects, and leaves members out. So a missing or added member is a change only in
-        // three cases: both sides come from AWS, the object is in a document such as a policy, or the user chooses its
-        // keys (`has_free_names`), as for environment variables.
-        let must_members_match = self.is_exact
-            || location.in_document
-            || self.schema.shapes.has_free_names(&location.path) == Some(true);
-
-        for (name, value) in before {
-            match self.member(now, name) {
-                Some(now) => self.compare_values(&location.member(name), value, now, differences_found),
-                None if must_members_match || self.was_removed_in_aws(location, name, value) => {
-                    self.report_if_relevant(&location.member(name), Some(value), None, differences_found);
-                }
-                None => {}
-            }
-        }
-
-        if !must_members_match {
-            return;
-        }
-        for (name, value) in now {
-            let is_added = self.member(before, name).is_none();
-            if is_added {
-                self.report_if_relevant(&location.member(name), None, Some(value), differences_found);
-            }
-        }
-    }
-
-    /// Looks up a member of an object. Some services return its name in another case.
-    fn member<'m>(&self, members: &'m Map<String, Value>, name: &str) -> Option<&'m Value> {
-        let exact_match = members.get(name);
-        if exact_match.is_some() || !facts(&self.schema.type_name).drift.changes_case_of_names {
-            return exact_match;
-        }
-
-        let (_, value) = members.iter().find(|(other, _)| other.eq_ignore_ascii_case(name))?;
-        Some(value)
-    }
-
-    /// Whether a member that the live properties lack was removed in AWS. That is certain only for a top-level property
-    /// that the type always returns. And even then, AWS may leave out a `value` of `false` or `0`.
-    fn was_removed_in_aws(&self, location: &PropertyLocation, name: &str, value: &Value) -> bool {
-        let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
-        location.path.is_empty()
-            && !is_off
-            && facts(&self.schema.type_name).drift.always_returned.contains(name)
-    }
-
-    /// Compares lists without regard to their order.
-    fn compare_lists(
-        &self,
-        location: &PropertyLocation,
-        before: &[Value],
-        now: &[Value],
-        differences_found: &mut LocatedDifferences,
-    ) {
-        // Equal items cancel each other out.
-        let mut unmatched_now: Vec<&Value> = now.iter().filter(|item| !is_system_tag(item)).collect();
-        let mut unmatched_before = Vec::new();
-        for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_system_tag(item)) {
-            match unmatched_now.iter().position(|now| self.is_equal_item(location, item, now)) {
-                Some(position) => drop(unmatched_now.remove(position)),
-                // If a template has a security group rule twice, AWS keeps it only once.
-                None if item.is_object() && before[..index].contains(item) => {}
-                None => unmatched_before.push(item),
-            }
-        }
-
-        // A remaining item counts as edited if a live item has its key, such as the `Key` of a tag. An item without a
-        // key counts as edited only if just one item is left on each side. Otherwise the item was removed.
-        let is_one_left_on_each_side = unmatched_before.len() == 1 && unmatched_now.len() == 1;
-        for item in unmatched_before {
-            let key = key_of(item);
-            let edited_position = match key {
-                Some(_) => unmatched_now.iter().position(|now| key_of(now) == key),
-                None if is_one_left_on_each_side => Some(0),
-                None => None,
-            };
-            let location = location.item(key.as_deref());
-            match edited_position {
-                Some(position) => {
-                    self.compare_values(&location, item, unmatched_now.remove(position), differences_found);
-                }
-                None => self.report_if_relevant(&location, Some(item), None, differences_found),
-            }
-        }
-
-        // The other live items were added.
-        for item in unmatched_now {
-            self.report_if_relevant(
-                &location.item(key_of(item).as_deref()),
-                None,
-                Some(item),
-                differences_found,
-            );
-        }
-    }
-
-    /// Whether two items of the list at `list_location` have no differences.
-    fn is_equal_item(&self, list_location: &PropertyLocation, before: &Value, now: &Value) -> bool {
-        let mut differences = Vec::new();
-        self.compare_values(&list_location.item(None), before, now, &mut differences);
-        differences.is_empty()
-    }
-
-    /// Reports a difference, unless it is a tag of AWS or cdkd, or both values are empty.
-    fn report_if_relevant(
-        &self,
-        location: &PropertyLocation,
-        before: Option<&Value>,
-        now: Option<&Value>,
-        differences_found: &mut LocatedDifferences,
-    ) {
-        let has_system_key = location.path.last().is_some_and(|name| is_system_tag_key(name));
-        let are_both_empty = before.is_none_or(is_nothing) && now.is_none_or(is_nothing);
-        if has_system_key || are_both_empty {
-            return;
-        }
-        self.report(location, before, now, differences_found);
-    }
-
-    /// Adds a difference to `differences_found`. Texts in the live value that may be secrets are hidden.
-    fn report(
-        &self,
-        location: &PropertyLocation,
-        before: Option<&Value>,
-        now: Option<&Value>,
-        differences_found: &mut LocatedDifferences,
-    ) {
-        let has_secret = |path: &[String]| has_secret_at(self.deployed, path);
-        let now = now.map(|now| shown(self.schema, &mut location.path.clone(), now, &has_secret));
-        let difference = Difference { property: location.name.clone(), before: before.cloned(), now };
-        differences_found.push((location.clone(), difference));
-    }
-}
-
-/// Whether both objects choose one of several alternatives by its name, such as `{"Block": {}}`, and not the same one.
-fn is_other_choice(before: &Map<String, Value>, now: &Map<String, Value>) -> bool {
-    let is_choice =
-        |members: &Map<String, Value>| members.len() == 1 && members.values().all(Value::is_object);
-    is_choice(before) && is_choice(now) && before.keys().ne(now.keys())
-}
-
 /// Whether a value is null or empty at every depth. Services differ in whether they return such values.
 pub fn is_nothing(value: &Value) -> bool {
     match value {
@@ -613,20 +240,6 @@ pub fn is_nothing(value: &Value) -> bool {
         Value::Object(members) => members.values().all(is_nothing),
         _ => false,
     }
-}
-
-/// Whether an item of a list is a tag that AWS or cdkd has added.
-fn is_system_tag(item: &Value) -> bool {
-    item["Key"].as_str().is_some_and(is_system_tag_key)
-}
-
-fn is_system_tag_key(key: &str) -> bool {
-    key.starts_with("aws:") || key.starts_with("cdkd:")
-}
-
-/// Returns the value by which a list item is recognized, from the first of the [`ITEM_KEY_MEMBERS`] that it has.
-fn key_of(item: &Value) -> Option<String> {
-    ITEM_KEY_MEMBERS.iter().find_map(|key| item.get(key).and_then(scalar)).filter(|key| !key.is_empty())
 }
 
 #[cfg(test)]
