@@ -6,21 +6,26 @@
 //!
 //! `import_template.rs` uses this for temporary stacks, and `release/resources.rs` to hand a stack over to
 //! CloudFormation.
+//!
+//! - `withheld` decides which live values may go into a template.
+//! - `overlay` writes the live values into another template.
+
+mod overlay;
+mod withheld;
 
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::compare::{Difference, Differences, changed_properties, compare, deployed, is_nothing};
-use super::shown::{HIDDEN, is_harmless, shown};
+pub(crate) use self::overlay::is_function_call;
+pub(crate) use self::withheld::has_hidden_text;
+use super::compare::{Difference, Differences, compare, deployed, is_nothing};
 use crate::json::{items_or_single, strings};
 use crate::provider::single_resource_stack::without_resource_attributes;
 use crate::resource_types::{facts, removed_by_import};
-use crate::schema::{PropertyPath, TypeSchema};
-use crate::secrets::dynamic_reference::HEAD;
+use crate::schema::TypeSchema;
 use crate::stack_plan::shared_lists;
 use crate::state::ResourceState;
-use crate::value::MASK;
 
 /// Which texts that were set outside of the app, as in the console, may go into a template. Any other text may be a
 /// secret.
@@ -41,60 +46,6 @@ pub(crate) struct LiveProperties {
     pub differences: Vec<Difference>,
     /// The properties that keep their recorded values, because their live values must not go into a template.
     pub withheld: Vec<String>,
-}
-
-impl LiveProperties {
-    /// Writes the live values that differ from the record into `target`, which has the resource's properties in another
-    /// template. For example, `target` gets a timeout that somebody has changed by hand.
-    ///
-    /// The properties named in `skipped` stay as they are. So does every value without a difference, even if `target`
-    /// has an intrinsic function for it.
-    pub fn copy_live_changes_into(&self, target: &mut Value, skipped: &[String]) {
-        let mut with_live_values = self.recorded.as_object().cloned().unwrap_or_default();
-        for name in changed_properties(&self.differences) {
-            if skipped.iter().any(|other| other == name) {
-                continue;
-            }
-            match self.properties.get(name) {
-                Some(value) => drop(with_live_values.insert(name.to_owned(), value.clone())),
-                None => drop(with_live_values.shift_remove(name)),
-            }
-        }
-        overlay(target, &self.recorded, &with_live_values.into());
-    }
-}
-
-/// Applies the differences between `recorded` and `live` to `target`. Objects are changed member by member. Any other
-/// value that differs is overwritten as a whole, and so is an intrinsic function such as `{"Ref": "Size"}`.
-fn overlay(target: &mut Value, recorded: &Value, live: &Value) {
-    if recorded == live {
-        return;
-    }
-    match (target, recorded, live) {
-        (Value::Object(target), Value::Object(recorded), Value::Object(live))
-            if !is_function_call(target) =>
-        {
-            // The members that were removed in AWS are dropped. A member that only `target` has stays.
-            target.retain(|name, _| live.contains_key(name) || !recorded.contains_key(name));
-            for (name, value) in live {
-                let before = recorded.get(name).unwrap_or(&Value::Null);
-                if before != value {
-                    overlay(target.entry(name).or_insert(Value::Null), before, value);
-                }
-            }
-        }
-        (target, ..) => target.clone_from(live),
-    }
-}
-
-/// Whether an object of a template calls an intrinsic function.
-pub(crate) fn is_function_call(members: &Map<String, Value>) -> bool {
-    members.len() == 1 && members.keys().all(|name| name == "Ref" || name.starts_with("Fn::"))
-}
-
-/// Whether a value has a dynamic reference or a mask in the place of a secret.
-pub(crate) fn has_hidden_text(value: &Value) -> bool {
-    strings(value).any(|text| text.contains(HEAD) || text.contains(MASK))
 }
 
 /// What the template gets at a path where AWS differs from the record.
@@ -331,127 +282,11 @@ impl<'a> LiveModel<'a> {
         }
         LiveValue::Present(merged.into())
     }
-
-    /// Whether a live value can take the place of a recorded one.
-    fn may_go_into_template(&self, path: &[String], recorded: Option<&Value>, live: &Value) -> bool {
-        // If the record has a dynamic reference or a mask, the live value may be the secret in plain text. And if the
-        // live value has a mask or a dynamic reference, a template would not reproduce it.
-        if recorded.is_some_and(has_hidden_text) || has_hidden_text(live) {
-            return false;
-        }
-
-        // AWS does not return write-only values, so the template would lose them.
-        let property_path = PropertyPath::new(path);
-        if self.has_recorded_write_only_value(&property_path) {
-            return false;
-        }
-
-        // The import would remove this property otherwise, so it is written whatever its texts are.
-        if removed_by_import(self.state.type_name()).contains(&property_path.top()) {
-            return true;
-        }
-
-        // The recorded value has no secret here (see above), so `shown` need not be told of any.
-        let is_recorded_secret = |_: &[String]| false;
-        let visible = shown(self.schema, &mut path.to_vec(), live, &is_recorded_secret);
-        self.has_no_secret(path, live, &visible)
-    }
-
-    /// Whether the record has a write-only value at, above or below a path.
-    fn has_recorded_write_only_value(&self, path: &PropertyPath) -> bool {
-        let recorded = self.state.properties();
-        self.schema
-            .write_only
-            .iter()
-            .any(|write_only| write_only.touches(path) && write_only.first(recorded).is_some())
-    }
-
-    /// Whether a live value is free of possible secrets. `visible` is the same value as drift detection would show it.
-    fn has_no_secret(&self, path: &[String], value: &Value, visible: &Value) -> bool {
-        let path_below = |segment: &str| [path, &[segment.to_owned()]].concat();
-        match value {
-            Value::Object(members) => members.iter().all(|(name, member)| {
-                is_public_member(members, name)
-                    || self.has_no_secret(&path_below(name), member, &visible[name])
-            }),
-            Value::Array(items) => items
-                .iter()
-                .zip(items_or_single(visible))
-                .all(|(item, visible)| self.has_no_secret(&path_below("*"), item, visible)),
-            Value::String(text) => self.is_safe_text(path, text, visible),
-            _ => true,
-        }
-    }
-
-    /// Does the check of [`Self::has_no_secret`] for a single text.
-    fn is_safe_text(&self, path: &[String], text: &str, visible: &Value) -> bool {
-        if self.own_texts.contains(text) {
-            return true;
-        }
-        if *visible == HIDDEN {
-            return false;
-        }
-        if self.foreign_texts == ForeignTexts::OnlySettings && !is_setting(text) {
-            return false;
-        }
-
-        // `is_harmless` accepts ARNs, IP addresses and ids of AWS.
-        is_harmless(text) || self.has_known_meaning(path)
-    }
-
-    /// Whether the schema says what a text is for. In a document without a schema, such as the arguments of a job, it may be anything.
-    fn has_known_meaning(&self, path: &[String]) -> bool {
-        // `*` stands for an item of a list. So the texts at `Layers.*` belong directly to the top-level property.
-        let last_name_position = path.iter().rposition(|segment| segment != "*").unwrap_or_default();
-        let is_top_level = last_name_position == 0;
-        if is_top_level || self.is_tags(&path[0]) {
-            return true;
-        }
-
-        // `has_free_names` returns `None` unless the schema describes the object. Its answer does not matter here.
-        let containing_object = &path[..last_name_position];
-        self.schema.shapes.has_free_names(containing_object).is_some()
-    }
-}
-
-/// Whether the member `name` of an object never has a secret. That holds for each member of a policy statement except
-/// its `Condition`, and for some condition keys.
-fn is_public_member(object: &Map<String, Value>, name: &str) -> bool {
-    // In a statement, only the `Condition` may have a secret, such as an external id.
-    let is_policy_statement = object.contains_key("Effect");
-    if is_policy_statement && name != "Condition" {
-        return true;
-    }
-    is_public_condition_key(name)
-}
-
-/// Whether a condition of a policy is known to compare something that is no secret, such as an account or a service.
-fn is_public_condition_key(name: &str) -> bool {
-    const PUBLIC_CONDITION_KEYS: [&str; 8] = [
-        "aws:PrincipalAccount",
-        "aws:PrincipalOrgID",
-        "aws:ResourceAccount",
-        "aws:SecureTransport",
-        "aws:SourceAccount",
-        "aws:SourceOwner",
-        "kms:CallerAccount",
-        "kms:ViaService",
-    ];
-    PUBLIC_CONDITION_KEYS.iter().any(|key| key.eq_ignore_ascii_case(name))
 }
 
 /// Whether a difference is at a path, such as `RunConfig`, or below it.
 fn is_within(difference: &Difference, location: &str) -> bool {
     super::compare::is_at_or_below(&difference.property, location)
-}
-
-/// Whether a text looks like `ENABLED`, `db.t4g.small`, a schedule, or an identifier of AWS.
-fn is_setting(text: &str) -> bool {
-    let is_word = text.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_');
-    let is_like_instance_class =
-        text.contains('.') && text.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '.' | '-'));
-    let is_schedule = text.starts_with("rate(") || text.starts_with("cron(");
-    is_word || is_like_instance_class || is_schedule || is_harmless(text)
 }
 
 fn remove_tags(tags: &mut Value, prefix: &str) {
