@@ -13,22 +13,22 @@
 //! `spare_leftovers` in `run/stack/redeploy.rs` builds a [`SparedLeftovers`] while a stack is planned, and passes it to
 //! `Plan::spare`, which stores it in the plan. The clean-up plans its deletes again from the record of that time, and
 //! calls `apply` on them.
+//!
+//! - `consent` finds the deletes that need the consent of the user, and lack it.
+//! - `warnings` words the warnings and hints.
+
+mod consent;
+mod warnings;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::companions::works_on;
+pub use self::consent::needs_consent;
+pub(crate) use self::warnings::{describe, release_command, removal_hint};
 use crate::address::ResourceAddress;
 use crate::graph::reachable;
-use crate::name::RecordKey;
-use crate::next_command::NextCommand;
-use crate::resource_types::is_stateless;
-use crate::safeguard::Safeguard;
 use crate::schema::is_custom;
-use crate::stack_plan::identity;
-use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::rollback::resources::{RollbackResources, identity_of};
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::stack_plan::{Operation, Plan, Step};
@@ -93,56 +93,6 @@ impl SparedLeftovers {
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let key = resource_key(address, state);
         self.postponed.contains(&key) || self.given_up.contains(&key)
-    }
-
-    /// Also spares the deletes that [need consent](needs_consent) and lack it. `allowed` has the resources to whose
-    /// loss the user has consented. A delete that waits for a spared delete is postponed too, unless the spared
-    /// resource is a custom resource.
-    pub fn add_those_without_consent(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
-        self.add_custom_leftovers(plan, record, allowed);
-        self.add_other_leftovers(plan, allowed);
-    }
-
-    /// Spares the custom resources that lack consent. Such a delete is postponed while the stack keeps the handler, and
-    /// given up otherwise. As in CloudFormation, the dependencies of the resource are still deleted.
-    fn add_custom_leftovers(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
-        for step in &plan.deletes {
-            let Some(state) = &step.before else { continue };
-            if !state.is_custom_leftover() || !plan.lacks_consent(step, state, allowed) {
-                continue;
-            }
-
-            if plan.keeps_handler_of(state, record) {
-                self.postpone_with_nested_stacks(plan, step);
-            } else {
-                self.given_up.insert(key_of_step(step));
-            }
-        }
-    }
-
-    /// Postpones the other resources that lack consent, together with the deletes that wait for them.
-    fn add_other_leftovers(&mut self, plan: &Plan, allowed: &[ResourceAddress]) {
-        let deletes = &plan.deletes;
-        let staying_ids = selected_and_waiting(deletes, |step, state| {
-            !state.is_custom_leftover() && plan.lacks_consent(step, state, allowed)
-        });
-        if staying_ids.is_empty() {
-            return;
-        }
-
-        // A companion, such as the custom resource for `autoDeleteObjects`, empties its bucket when it is deleted. So
-        // its delete is postponed together with that of the bucket.
-        let with_companions = selected_and_waiting(deletes, |step, state| {
-            staying_ids.contains(&step.id)
-                || deletes_of_target(state, deletes).any(|target| staying_ids.contains(&target.id))
-        });
-        self.postpone(deletes, &with_companions);
-    }
-
-    fn postpone_with_nested_stacks(&mut self, plan: &Plan, leftover: &Step) {
-        // The record lists the leftover under the nested stacks around it, so these have to stay too.
-        let ids = leftover.address.ancestors().chain([leftover.id.clone()]).collect();
-        self.postpone(&plan.deletes, &ids);
     }
 
     /// Postpones the `Delete` steps with these ids.
@@ -242,160 +192,16 @@ impl Plan {
         self.applies.iter().any(|step| step.id == delete.address && may_need_new_resource(step))
     }
 
-    /// Whether a step is a delete that needs the user's consent, and does not have it. `state` is the resource of the step.
-    fn lacks_consent(&self, step: &Step, state: &ResourceState, allowed: &[ResourceAddress]) -> bool {
-        if step.operation != Operation::Delete || !needs_consent(state) {
-            return false;
-        }
-        if self.is_delete_allowed(step, allowed) {
-            return false;
-        }
-
-        // The consent for a bucket also covers its companion, the custom resource that empties it.
-        !deletes_of_target(state, &self.deletes).any(|target| self.is_delete_allowed(target, allowed))
-    }
-
-    /// Whether a delete may be repeated. That is so if the user has named the resource, or if a create needs the name
-    /// that a tainted resource has.
-    fn is_delete_allowed(&self, delete: &Step, allowed: &[ResourceAddress]) -> bool {
-        allowed.contains(&delete.address) || self.needs_name_of_tainted(delete)
-    }
-
-    /// Whether a step deletes a tainted resource (one that a failed create has left) whose name a create of the plan may need.
-    /// The app has never used such a resource, and the create cannot succeed while it exists.
-    fn needs_name_of_tainted(&self, delete: &Step) -> bool {
-        let Some(tainted) = &delete.before else { return false };
-        if !delete.is_pending_delete() || is_custom(tainted.type_name()) {
-            return false;
-        }
-        if Taint::from_state(tainted).is_none() {
-            return false;
-        }
-
-        let taken_identities = identity::identities(&delete.address, tainted);
-        for step in self.applies.iter().filter(|step| may_need_new_resource(step)) {
-            let new_resources = identity::described(&step.type_name, &step.desired);
-            if new_resources.iter().any(|resource| taken_identities.contains(&resource.identity)) {
-                return true;
-            }
-            // A name that is not known yet may turn out to be the same.
-            if step.type_name == tainted.type_name() && self.has_unknown_name(&step.id) {
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Whether the handler of a custom resource can still be called after the plan. That is assumed if the stack keeps
-    /// the handler itself, or has another custom resource with the same `ServiceToken` that is no leftover.
-    pub(crate) fn keeps_handler_of(&self, custom_resource: &ResourceState, record: &Record) -> bool {
-        let Some(handler) = custom_resource.properties()["ServiceToken"].as_str() else { return false };
-        let uses_handler = |properties: &Value| properties["ServiceToken"] == handler;
-
-        for (address, state) in record.resource_states() {
-            let is_or_uses_handler = state.arn() == Some(handler) || uses_handler(state.properties());
-            if !is_or_uses_handler || state.is_custom_leftover() {
-                continue;
-            }
-
-            let is_removed = self.deletes.iter().any(|step| step.id == *address);
-            if !is_removed {
-                return true;
-            }
-        }
-        // The plan may also create or update a custom resource with this handler.
-        self.applies.iter().any(|step| uses_handler(&step.desired))
-    }
-
     /// Returns the delete step of a recorded resource, if the plan has one.
     pub(crate) fn delete_of(&self, address: &ResourceAddress, state: &ResourceState) -> Option<&Step> {
         let is_of_resource =
             |step: &&Step| step.before.as_ref().is_some_and(|before| before.is_same_resource(state));
         self.deletes.iter().filter(|step| step.address == address).find(is_of_resource)
     }
-
-    /// Returns a warning for each resource that `spared` postpones, gives up or holds. Call it before `spare`, which removes the
-    /// steps.
-    pub(crate) fn warnings_of_leftovers(&self, spared: &SparedLeftovers) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for step in &self.deletes {
-            let Some(state) = &step.before else { continue };
-            if !spared.has(&step.address, state) {
-                continue;
-            }
-            let leftover = describe(state.type_name(), state.id(), &step.address);
-
-            // Only custom resources are given up here. A run that is asked to give up a leftover does not call this.
-            let is_given_up = !spared.is_postponed(step);
-            if is_given_up {
-                warnings.push(format!(
-                    "{leftover} could not be deleted earlier, and the stack no longer has its handler (the \
-                     custom resource's provider). cdkd stops tracking it; delete anything that it \
-                     created yourself"
-                ));
-            } else if needs_consent(state) {
-                let hint = removal_hint(&self.key, &step.address, state);
-                warnings.push(format!(
-                    "{leftover} could not be deleted earlier, and is still in AWS. Another try could \
-                     lose data, so its delete stays pending until you decide: {hint}"
-                ));
-            } else {
-                warnings.push(format!(
-                    "{leftover} may be in use by another resource that could not be deleted, so its delete \
-                     stays pending too. No action is needed for it. A later deploy deletes it once that \
-                     other resource is gone"
-                ));
-            }
-        }
-
-        for step in self.applies.iter().filter(|step| spared.is_held(step)) {
-            warnings.push(format!(
-                "if `{}` is replaced, the old resource is kept for now, and a later deploy deletes it. \
-                 The reason is that another stack failed to delete a resource that may still use it. No \
-                 action is needed",
-                step.address
-            ));
-        }
-        warnings
-    }
-}
-
-/// Returns the words with which each warning about a leftover begins.
-pub(crate) fn describe(type_name: &str, physical_id: &str, address: &str) -> String {
-    format!("the {type_name} `{physical_id}` of `{address}`")
-}
-
-/// Returns the deletes of the resource on which a companion works. There are none for any other resource.
-fn deletes_of_target<'s>(companion: &ResourceState, deletes: &'s [Step]) -> impl Iterator<Item = &'s Step> {
-    deletes.iter().filter(move |step| step.before.as_ref().is_some_and(|target| works_on(companion, target)))
 }
 
 fn may_need_new_resource(step: &Step) -> bool {
     step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
-}
-
-/// Whether the delete of a resource has failed, and another try could lose something.
-///
-/// For example, the app may still use a leftover bucket by its name. And the handler of a leftover custom resource may
-/// delete what it has created since under the same name, so a custom resource never counts as stateless. The safeguard
-/// is off only in tests.
-pub fn needs_consent(state: &ResourceState) -> bool {
-    state.failed_delete().is_some() && !is_stateless(state.type_name()) && Safeguard::SpareLeftovers.is_on()
-}
-
-/// Returns the hint on how to get rid of a leftover that [needs consent](needs_consent).
-pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
-    let release_hint = format!("to leave it in AWS, run {}", release_command(key, state));
-
-    // If the leftover comes from a failed create, its handler would probably delete what a later, successful create has made.
-    if is_custom(state.type_name()) && Taint::from_state(state).is_some() {
-        return release_hint;
-    }
-    format!(
-        "{release_hint}; to delete it, fix what made the delete fail, and deploy with `--allow-data-loss \
-     {}.{address}`",
-        key.stack
-    )
 }
 
 /// Returns the `resource_key` of the resource of a step, or an empty text if the step has no recorded resource. The id
@@ -444,11 +250,6 @@ fn selected_and_waiting(
         deletes.iter().filter(|step| step.needs.contains(address)).map(|step| step.id.clone()).collect()
     };
     reachable(selected_ids, deletes_waiting_for).into_iter().collect()
-}
-
-/// Returns the command with which a stack gives up a leftover.
-pub(crate) fn release_command(key: &RecordKey, state: &ResourceState) -> NextCommand {
-    NextCommand::release_resource(key, state.id())
 }
 
 #[cfg(test)]

@@ -1,0 +1,83 @@
+//! Words the warnings about spared leftovers, and the hints on how to get rid of one. Start at
+//! `Plan::warnings_of_leftovers`.
+
+use super::{SparedLeftovers, needs_consent};
+use crate::address::ResourceAddress;
+use crate::name::RecordKey;
+use crate::next_command::NextCommand;
+use crate::schema::is_custom;
+use crate::stack_plan::Plan;
+use crate::stack_plan::ownership::Taint;
+use crate::state::ResourceState;
+
+impl Plan {
+    /// Returns a warning for each resource that `spared` postpones, gives up or holds. Call it before `spare`, which removes the
+    /// steps.
+    pub(crate) fn warnings_of_leftovers(&self, spared: &SparedLeftovers) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for step in &self.deletes {
+            let Some(state) = &step.before else { continue };
+            if !spared.has(&step.address, state) {
+                continue;
+            }
+            let leftover = describe(state.type_name(), state.id(), &step.address);
+
+            // Only custom resources are given up here. A run that is asked to give up a leftover does not call this.
+            let is_given_up = !spared.is_postponed(step);
+            if is_given_up {
+                warnings.push(format!(
+                    "{leftover} could not be deleted earlier, and the stack no longer has its handler (the \
+                     custom resource's provider). cdkd stops tracking it; delete anything that it \
+                     created yourself"
+                ));
+            } else if needs_consent(state) {
+                let hint = removal_hint(&self.key, &step.address, state);
+                warnings.push(format!(
+                    "{leftover} could not be deleted earlier, and is still in AWS. Another try could \
+                     lose data, so its delete stays pending until you decide: {hint}"
+                ));
+            } else {
+                warnings.push(format!(
+                    "{leftover} may be in use by another resource that could not be deleted, so its delete \
+                     stays pending too. No action is needed for it. A later deploy deletes it once that \
+                     other resource is gone"
+                ));
+            }
+        }
+
+        for step in self.applies.iter().filter(|step| spared.is_held(step)) {
+            warnings.push(format!(
+                "if `{}` is replaced, the old resource is kept for now, and a later deploy deletes it. \
+                 The reason is that another stack failed to delete a resource that may still use it. No \
+                 action is needed",
+                step.address
+            ));
+        }
+        warnings
+    }
+}
+
+/// Returns the words with which each warning about a leftover begins.
+pub(crate) fn describe(type_name: &str, physical_id: &str, address: &str) -> String {
+    format!("the {type_name} `{physical_id}` of `{address}`")
+}
+
+/// Returns the hint on how to get rid of a leftover that [needs consent](needs_consent).
+pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
+    let release_hint = format!("to leave it in AWS, run {}", release_command(key, state));
+
+    // If the leftover comes from a failed create, its handler would probably delete what a later, successful create has made.
+    if is_custom(state.type_name()) && Taint::from_state(state).is_some() {
+        return release_hint;
+    }
+    format!(
+        "{release_hint}; to delete it, fix what made the delete fail, and deploy with `--allow-data-loss \
+     {}.{address}`",
+        key.stack
+    )
+}
+
+/// Returns the command with which a stack gives up a leftover.
+pub(crate) fn release_command(key: &RecordKey, state: &ResourceState) -> NextCommand {
+    NextCommand::release_resource(key, state.id())
+}
