@@ -1,104 +1,18 @@
-//! Finds the recorded plain-text values that a plan replaces with secrets, so that the view can mask them.
-//!
-//! For example, if `postgres://app:hunter22@db` becomes `postgres://app:{{resolve:…}}@db`, then `hunter22` is probably the
-//! secret. A plan reads no secrets, so it cannot be sure. It masks every value that a secret may have replaced.
-//!
-//! In this file, a text *has a secret* if it contains a dynamic reference or the mask `***`. `Pieces` splits such a
-//! text into its secrets and the plain text around them, the `literals`. `EarlierSecrets::compare` is the place to
-//! start.
+//! Walks through a value before and after the plan, and pairs each new secret with the plain text that it may replace.
+//! Start at [`EarlierSecrets::compare`].
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde_json::{Map, Value};
 
-use super::fetched::plain_values_now_fetched;
-use super::pieces::{Pieces, has_secret};
-use crate::schema;
-use crate::value::{MASK, strictly_equal};
+use super::{EarlierSecrets, contains_secret, possible_secrets, scalars};
+use crate::stack_plan::view::secrets::pieces::Pieces;
+use crate::value::strictly_equal;
 
-/// The shortest text that is masked in the whole run. A shorter text, such as `1` or `dev`, is masked only in the
-/// resource in which it has become a secret. Elsewhere it is most likely something else.
-const MIN_PLAINTEXT_LENGTH: usize = 4;
-/// The shortest text that is also masked inside of other texts. A shorter text has to match a whole value.
-const MIN_SUBSTRING_LENGTH: usize = 6;
 /// The fields by which the items of a list, such as tags or environment variables, are told apart.
 const NAMING_FIELDS: [&str; 4] = ["Name", "Key", "name", "key"];
 /// The characters that separate the parts of an address, a command line or a connection string.
 const SEPARATORS: &str = ":/@;=,&?\"'{}[]";
-
-/// Earlier plain-text values that are masked wherever they occur in the plans of a run.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Plaintexts(BTreeSet<String>);
-
-impl fmt::Debug for Plaintexts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} plaintexts", self.0.len())
-    }
-}
-
-impl Plaintexts {
-    /// Adds a text, unless it is too short, a boolean, or has a secret itself.
-    fn add(&mut self, text: &str) {
-        let is_too_short = text.chars().count() < MIN_PLAINTEXT_LENGTH;
-        if is_too_short || is_boolean(text) || has_secret(text) {
-            return;
-        }
-        self.0.insert(text.to_owned());
-        // In a text that is JSON, quotes and line breaks are escaped.
-        let quoted = Value::from(text).to_string();
-        if let Some(escaped) = quoted.get(1..quoted.len() - 1) {
-            self.0.insert(escaped.to_owned());
-        }
-    }
-
-    pub(super) fn extend(&mut self, others: &Self) {
-        self.0.extend(others.0.iter().cloned());
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Masks the plaintexts in all texts and numbers of a value.
-    pub(crate) fn mask(&self, value: &mut Value) {
-        each_scalar(value, &mut |scalar| match scalar {
-            Value::String(text) => self.mask_text(text),
-            Value::Number(number) if self.0.contains(number.as_str()) => *scalar = MASK.into(),
-            _ => {}
-        });
-    }
-
-    /// Masks the plaintexts in a text, except inside of dynamic references. For example, the earlier password may be
-    /// the word `password`, which also occurs in `{{resolve:ssm-secure:/db/password}}`.
-    pub(super) fn mask_text(&self, text: &mut String) {
-        if self.0.contains(text) {
-            MASK.clone_into(text);
-            return;
-        }
-        let occurs_in_text = |plaintext: &&String| {
-            plaintext.chars().count() >= MIN_SUBSTRING_LENGTH && text.contains(plaintext.as_str())
-        };
-        let mut contained_plaintexts: Vec<&String> = self.0.iter().filter(occurs_in_text).collect();
-        // The longest plaintext is masked first. If `hunter22` were masked before `hunter22-prod`, `-prod` would stay
-        // visible.
-        contained_plaintexts.sort_by_key(|plaintext| std::cmp::Reverse(plaintext.len()));
-        for plaintext in contained_plaintexts {
-            *text = Pieces::split(text).with_literals(|literal| literal.replace(plaintext.as_str(), MASK));
-        }
-    }
-}
-
-/// The values that become secrets in one resource, or in the settings or outputs of one stack.
-#[derive(Default)]
-pub(super) struct EarlierSecrets {
-    /// The values to mask in the earlier state of that resource or stack only. They may have any length, and match only
-    /// a whole string, number or boolean.
-    local: BTreeSet<String>,
-    /// The values that are distinctive enough to be masked in all plans of the run, on both sides of a change. The
-    /// longer ones are also masked inside of other texts.
-    pub everywhere: Plaintexts,
-}
 
 impl EarlierSecrets {
     /// Adds the parts of `before` that `after` replaces with a secret.
@@ -115,49 +29,6 @@ impl EarlierSecrets {
                 self.local.extend(possible_secrets(&value));
             }
         }
-    }
-
-    /// Adds the removed properties that are secrets by their names, such as a password that AWS is to generate from now on.
-    pub(crate) fn add_removed(&mut self, before: &Value, after: &Value) {
-        let Some(properties) = before.as_object() else { return };
-        for (name, value) in properties {
-            let is_removed = after.get(name).is_none();
-            if is_removed && is_secret_by_name(name, value) {
-                for text in possible_secrets(value) {
-                    self.add(text);
-                }
-            }
-        }
-    }
-
-    /// Adds the values of the variables that a service is to fetch from a store of secrets from now on.
-    pub(crate) fn add_fetched(&mut self, before: &Value, after: &Value) {
-        for text in plain_values_now_fetched(before, after).into_iter().flat_map(possible_secrets) {
-            self.add(text);
-        }
-    }
-
-    /// Whether nothing was found. `local` alone tells, because whatever adds to `everywhere` adds to `local` too.
-    pub fn is_empty(&self) -> bool {
-        self.local.is_empty()
-    }
-
-    /// Masks the `local` values in `before`, which is a part of the earlier state of the same resource or stack.
-    pub(crate) fn mask(&self, before: &mut Value) {
-        if self.is_empty() {
-            return;
-        }
-        each_scalar(before, &mut |scalar| {
-            if text_of(scalar).is_some_and(|text| self.local.contains(&text)) {
-                *scalar = MASK.into();
-            }
-        });
-    }
-
-    /// Adds a whole value to `local`. It is added to `everywhere` too, unless `Plaintexts::add` rejects it.
-    fn add(&mut self, text: String) {
-        self.everywhere.add(&text);
-        self.local.insert(text);
     }
 }
 
@@ -301,31 +172,6 @@ impl Comparison<'_> {
     }
 }
 
-/// Returns the texts in a removed value that may be secrets. Booleans, ARNs and dynamic references are not.
-fn possible_secrets(value: &Value) -> Vec<String> {
-    let mut texts = scalars(value);
-    texts.retain(|text| may_be_secret(text));
-    texts
-}
-
-fn may_be_secret(text: &str) -> bool {
-    if is_boolean(text) || text.starts_with("arn:") {
-        return false;
-    }
-    !Pieces::split(text).is_only_secrets()
-}
-
-fn is_boolean(text: &str) -> bool {
-    matches!(text, "true" | "false")
-}
-
-/// Whether a property is a text that [`schema::mask_secrets`] hides because of the property's name.
-fn is_secret_by_name(name: &str, value: &Value) -> bool {
-    let mut masked = value.clone();
-    schema::mask_secrets(name, &mut masked);
-    value.is_string() && masked != *value
-}
-
 fn have_same_name(one: &Value, other: &Value) -> bool {
     NAMING_FIELDS.iter().any(|field| one[*field].is_string() && one[*field] == other[*field])
 }
@@ -342,38 +188,4 @@ fn plain_words<'t>(pieces: &Pieces<'t>) -> Vec<&'t str> {
 /// Reads a text that is an object or a list in JSON.
 fn as_document(text: &str) -> Option<Value> {
     serde_json::from_str(text).ok().filter(|value: &Value| value.is_object() || value.is_array())
-}
-
-pub(super) fn contains_secret(value: &Value) -> bool {
-    match value {
-        Value::String(text) => has_secret(text),
-        Value::Array(items) => items.iter().any(contains_secret),
-        Value::Object(fields) => fields.values().any(contains_secret),
-        _ => false,
-    }
-}
-
-/// Returns the text of a string, a number or a boolean.
-fn text_of(scalar: &Value) -> Option<String> {
-    match scalar {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(_) | Value::Bool(_) => Some(scalar.to_string()),
-        _ => None,
-    }
-}
-
-fn scalars(value: &Value) -> Vec<String> {
-    match value {
-        Value::Array(items) => items.iter().flat_map(scalars).collect(),
-        Value::Object(fields) => fields.values().flat_map(scalars).collect(),
-        scalar => text_of(scalar).into_iter().collect(),
-    }
-}
-
-fn each_scalar(value: &mut Value, visit: &mut dyn FnMut(&mut Value)) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| each_scalar(item, visit)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| each_scalar(field, visit)),
-        scalar => visit(scalar),
-    }
 }
