@@ -27,32 +27,36 @@
 //!
 //! The fields about other stacks are explained with their accessors: imports, exports and proxy stacks in `references.rs`, and
 //! `origins`, `exposed` and `holds` in `provenance.rs`.
+//!
+//! - `parse` reads a record, and refuses a damaged or newer one.
+//! - `deploy` has what cdkd remembers between deploys.
+//! - `pending_deletes` has the resources that wait for their delete.
+
+mod deploy;
+mod parse;
+mod pending_deletes;
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::field::{Field, List, Object, Verbatim, convert, or_default};
+pub use self::deploy::{AppMembership, Attempt, Deploy};
+pub use self::pending_deletes::PendingDelete;
+use self::pending_deletes::StoredDelete;
+use super::field::{Field, List, Object, Verbatim};
 use super::provenance::Provenances;
-use super::references::{CfnImport, CfnOutputRead, Import, OutputRead, ProxySettings, RetiredExports};
-use super::references::{Dependency, ReadValues};
+use super::references::{
+    CfnImport, CfnOutputRead, Dependency, Import, OutputRead, ProxySettings, ReadValues, RetiredExports,
+};
 use super::resource_state::ResourceState;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
-use crate::error::{Code, Error, Result};
-use crate::input::triggers::RollbackTriggers;
-use crate::name::{ExportName, RecordKey, Region, RoleArn};
-use crate::next_command::NextCommand;
-use crate::schema;
+use crate::name::{ExportName, RecordKey, Region};
 use crate::timestamp::Timestamp;
 use crate::value::strictly_equal;
 
 /// The version of the records that cdkd writes.
 pub(crate) const CURRENT_VERSION: u64 = 9;
-
-/// The newest record version of the npm tool in which resource states, outputs, exports and imports are
-/// known to mean what they mean in [`CURRENT_VERSION`]. `docs/reference/cdkd-cli.md` lists what each version adds.
-const NEWEST_KNOWN_VERSION: u64 = 16;
 
 /// The record of a stack.
 #[serde_with::apply(
@@ -129,156 +133,7 @@ pub struct Record {
     last_modified: Field<Timestamp>,
 }
 
-/// A pending delete as the record stores it, with the fields of the resource state beside the address.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct StoredDelete {
-    #[serde(rename = "logicalId")]
-    address: ResourceAddress,
-    #[serde(flatten)]
-    state: ResourceState,
-}
-
-/// A physical resource that a replacement left behind, or that AWS refused to delete. A later clean-up
-/// deletes it.
-///
-/// The journal stores this form, with the state in the field `row`. The record stores a `StoredDelete` instead.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct PendingDelete {
-    /// See [`Self::address`].
-    pub logical_id: String,
-    #[serde(rename = "row")]
-    pub state: ResourceState,
-}
-
-/// What cdkd remembers of a stack between deploys (the field `deploy`).
-#[serde_with::apply(
-    Option => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Option::is_none")],
-    Map => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Map::is_empty")],
-    Vec => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")],
-    bool => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "std::ops::Not::not")],
-)]
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
-pub struct Deploy {
-    /// The `AWS::StackId`, which the step `begin` of the first run creates (requirement T11).
-    pub stack_id: String,
-    /// Whether a deploy has ever succeeded. Until then, a run that is rolled back to nothing leaves no
-    /// record.
-    #[serde_with(skip_apply)]
-    #[serde(default, deserialize_with = "or_default")]
-    pub deployed: bool,
-    /// The digest of the revision that was published last. Only the record of a root has it. The parameters, the tags, the
-    /// termination protection, the topics and the role are copied from the revision.
-    pub revision: Option<Digest>,
-    /// The parameter values, in stored form.
-    pub parameters: Map<String, Value>,
-    pub tags: Map<String, Value>,
-    pub termination_protection: bool,
-    /// The topics that are notified of deploys.
-    pub notification_arns: Vec<String>,
-    /// The role of the stack, if it is not that of cdkd (requirement U9).
-    pub role: Option<RoleArn>,
-    /// The role of a run that has not published, if it differs from `role`. If that run dies, its open calls are
-    /// recovered with the role that has sent them.
-    pub attempt: Option<Attempt>,
-    /// By address, a digest of the physical resource at the time when the revision was published. A rollback returns to these resources.
-    pub resources: Map<String, Value>,
-    /// Whether a deploy has applied its changes, but ended while it was watching alarms, and so did not publish them.
-    pub is_staged: bool,
-    /// The addresses of the resources that the revision does not have, and that its deploy has yet to delete. An address followed by
-    /// `#`, such as `Queue#`, stands for the pending deletes of that address.
-    pub left_over: Vec<String>,
-    /// The held exports, which the revision no longer has, and which stay until their consumers are deployed. Another
-    /// stack may own their names by now.
-    pub held_exports: Vec<String>,
-    /// Whether another tool has deployed the stack, and cdkd has published no revision since.
-    #[serde(rename = "takenOver")]
-    pub is_taken_over: bool,
-    /// By export, the digest of the value that the last successful deploy imported. The graph of stacks marks an
-    /// import as stale by it. Records of earlier versions have only this field, and no `holds`.
-    pub built_on: Map<String, Value>,
-    /// Whether drift was accepted into the record since the last successful deploy. The next deploy then sets the
-    /// values of the template again.
-    #[serde(rename = "acceptedChanges")]
-    pub has_accepted_changes: bool,
-    /// The generated names of resources that were deleted by hand, as `{logical id: {type: name}}`. The next deploy reuses them.
-    /// A name from the template has the key `given` instead of the type.
-    pub former_names: Map<String, Value>,
-    /// By address, `create` if the handler of a custom resource had not answered a create when cdkd stopped waiting. Plans warn of
-    /// these calls until a deploy succeeds. Earlier versions stored the token of the create or update instead.
-    pub unanswered_calls: Map<String, Value>,
-    /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
-    #[serde(rename = "dissolving")]
-    pub is_dissolving: bool,
-    /// The app to which the stack belongs according to its revision or, until there is a revision, according to its first deploy.
-    pub app: Option<AppMembership>,
-    /// The alarms that deploys of the stack watch.
-    pub rollback_triggers: Option<RollbackTriggers>,
-    /// When the stack expires, in milliseconds since 1970.
-    pub expires_at: Option<i64>,
-    /// The fields of later versions of cdkd.
-    #[serde(flatten)]
-    pub unknown: Object,
-}
-
-impl Deploy {
-    /// Returns when the stack expires.
-    pub fn expiry(&self) -> Option<Timestamp> {
-        self.expires_at.map(Timestamp::from_millis)
-    }
-
-    /// Whether the published revision no longer has the resource at this address, and its deploy has yet to delete it.
-    /// The entries of [`Self::left_over`] for pending deletes, such as `Queue#`, do not match `Queue`.
-    pub fn has_left_over(&self, address: &ResourceAddress) -> bool {
-        self.left_over.iter().any(|left_over| left_over == address.as_str())
-    }
-}
-
-/// The named app and the stage to which a stack belongs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AppMembership {
-    pub name: String,
-    /// The folder of the stage in the assembly. It is empty outside of stages.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub stage: String,
-}
-
-/// A run that has called AWS with a role other than the stack's recorded role, and has not published.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attempt {
-    /// `None` stands for cdkd's own role.
-    pub role: Option<RoleArn>,
-}
-
 impl Record {
-    /// Whether a deploy has applied its changes, but ended while it was watching alarms, and so did not publish them.
-    pub fn is_staged(&self) -> bool {
-        self.deploy().is_some_and(|deploy| deploy.is_staged)
-    }
-
-    /// Returns when the stack expires.
-    pub fn expiry(&self) -> Option<Timestamp> {
-        self.deploy.get()?.expiry()
-    }
-
-    /// Sets when the stack expires. It does nothing if the record has no field `deploy`.
-    pub fn set_expiry(&mut self, expires_at: Timestamp) {
-        if let Some(deploy) = self.deploy() {
-            self.set_deploy(&Deploy { expires_at: Some(expires_at.as_millis()), ..deploy });
-        }
-    }
-
-    pub fn set_staged(&mut self, is_staged: bool) {
-        if let Some(deploy) = self.deploy()
-            && deploy.is_staged != is_staged
-        {
-            self.set_deploy(&Deploy { is_staged, ..deploy });
-        }
-    }
-
     /// Creates the record of a stack that was never deployed.
     pub fn new(key: &RecordKey) -> Self {
         Self {
@@ -315,60 +170,6 @@ impl Record {
             unknown: Object::default(),
             last_modified: Field::Absent,
         }
-    }
-
-    /// Reads a record.
-    ///
-    /// # Errors
-    /// Returns `UnsupportedStateVersion` for a version above `CURRENT_VERSION`, so that such a record is
-    /// never overwritten, and `InvalidState` for anything that is not a record.
-    pub fn parse(body: &[u8], key: &RecordKey) -> Result<Self> {
-        Self::parse_up_to(CURRENT_VERSION, body, key)
-    }
-
-    /// Reads the record of a stack that the run does not work on, to learn what it owns, exports and imports. The
-    /// result must never be stored, because cdkd does not maintain the fields of the newer versions.
-    ///
-    /// # Errors
-    /// Fails as [`Self::parse`] does, but accepts the known versions of the npm tool.
-    pub fn parse_read_only(body: &[u8], key: &RecordKey) -> Result<Self> {
-        Self::parse_up_to(NEWEST_KNOWN_VERSION, body, key)
-    }
-
-    fn parse_up_to(newest_version: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
-        // Almost every record is valid, and needs only this one pass.
-        if let Ok(record) = serde_json::from_slice::<Self>(body)
-            && record.is_usable(newest_version)
-        {
-            return Ok(record);
-        }
-
-        // Otherwise the checks below find out what is wrong. The version comes first, because a newer record may have
-        // another form.
-        let document = parse_object(body, key)?;
-        check_version(&document, newest_version, key)?;
-        check_field_types(&document, key)?;
-        check_resources(&document, key)?;
-
-        // The checks have found nothing. Perhaps a field occurs twice in the JSON, which serde refuses for a struct.
-        // `document` has only the last of the two values, so converting it may succeed.
-        convert(&Value::Object(document)).ok_or_else(|| damaged_error(key, "has a field of the wrong type"))
-    }
-
-    fn is_usable(&self, newest_version: u64) -> bool {
-        let has_supported_version = (1..=newest_version).contains(&self.version);
-        let has_resources_field = self.resources.get().is_some();
-        has_supported_version && has_resources_field && !self.deploy.is_unreadable()
-    }
-
-    /// Extracts only the resource states from a record that a newer tool has written, whatever its version is. It
-    /// returns `None` if they no longer have the known form. The result shows what that stack owns, and must never be
-    /// stored.
-    pub fn resources_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
-        let newer_document: Value = serde_json::from_slice(body).ok()?;
-        let reduced_document =
-            json!({ "version": CURRENT_VERSION, "resources": newer_document["resources"].as_object()? });
-        Self::parse(reduced_document.to_string().as_bytes(), key).ok()
     }
 
     /// Returns the document as it is stored: JSON that is indented by two spaces.
@@ -487,65 +288,6 @@ impl Record {
         outputs
     }
 
-    pub fn pending_deletes(&self) -> Vec<PendingDelete> {
-        self.pending_resources().map(|(id, state)| PendingDelete::new(id, state.clone())).collect()
-    }
-
-    /// Returns the addresses and resource states of the pending deletes without copying them.
-    pub fn pending_resources(&self) -> impl Iterator<Item = (&ResourceAddress, &ResourceState)> {
-        self.pending_deletes.items().map(|pending| (&pending.address, &pending.state))
-    }
-
-    /// Adds a physical resource that is to be deleted later, unless it is listed already.
-    pub fn add_pending_delete(&mut self, pending: &PendingDelete) {
-        if !self.pending_deletes.items().any(|stored| stored.is_same_resource(pending)) {
-            self.pending_deletes.change(|list| list.push(Field::Known(pending.into())));
-        }
-    }
-
-    /// Removes a pending delete, because it is done or the resource is in use again.
-    pub fn remove_pending_delete(&mut self, done: &PendingDelete) {
-        let Some(list) = self.pending_deletes.get_mut() else { return };
-        list.retain(|stored| stored.get().is_some_and(|stored| !stored.is_same_resource(done)));
-        if list.is_empty() {
-            self.pending_deletes.set(None);
-        }
-    }
-
-    pub(super) fn set_pending_deletes(&mut self, list: &[PendingDelete]) {
-        self.pending_deletes.set_items(list.iter().map(StoredDelete::from));
-    }
-
-    /// Returns a copy of what cdkd remembers between deploys. A record that another tool has written has none.
-    pub fn deploy(&self) -> Option<Deploy> {
-        self.deploy.cloned()
-    }
-
-    /// Sets the field `deploy`. Unknown fields in it are kept.
-    pub fn set_deploy(&mut self, deploy: &Deploy) {
-        let mut deploy = deploy.clone();
-        if let Some(before) = self.deploy.get() {
-            deploy.unknown.clone_from(&before.unknown);
-        }
-        self.deploy.set(Some(deploy.into()));
-    }
-
-    /// Whether a deploy has ever succeeded. A record without `deploy` counts as deployed, because another tool has
-    /// written it. Use `is_new` if the record may come from `Record::new`, which has no `deploy` either.
-    pub fn was_deployed(&self) -> bool {
-        self.deploy.get().is_none_or(|deploy| deploy.deployed)
-    }
-
-    /// Whether no tool has deployed the stack yet. This is usually the opposite of [`Self::was_deployed`]. The
-    /// exception is an empty record without `deploy`, such as the result of `Record::new`, for which both methods
-    /// return true.
-    pub fn is_new(&self) -> bool {
-        match self.deploy.get() {
-            Some(deploy) => !deploy.deployed,
-            None => self.is_empty(),
-        }
-    }
-
     /// Sets the time of the last write.
     pub fn touch(&mut self, now: Timestamp) {
         self.last_modified.set(Some(now));
@@ -591,142 +333,6 @@ impl Record {
             fields.shift_remove("lastModified");
         }
         document
-    }
-}
-
-fn parse_object(body: &[u8], key: &RecordKey) -> Result<Map<String, Value>> {
-    match serde_json::from_slice::<Value>(body) {
-        Ok(Value::Object(document)) => Ok(document),
-        Ok(_) => Err(damaged_error(key, "is not a JSON object")),
-        Err(error) => Err(damaged_error(
-            key,
-            &format!("is not JSON (line {}, column {})", error.line(), error.column()),
-        )),
-    }
-}
-
-fn check_version(document: &Map<String, Value>, newest_version: u64, key: &RecordKey) -> Result<()> {
-    let Some(version) = document.get("version") else {
-        return Err(damaged_error(key, "has no `version`"));
-    };
-    match version.as_u64() {
-        None => Err(damaged_error(key, "has a `version` that is not a number")),
-        Some(0) => Err(damaged_error(key, "has version 0, which never existed")),
-        Some(version) if version > newest_version => Err(too_new_error(key, version, newest_version)),
-        Some(_) => Ok(()),
-    }
-}
-
-/// Names a field of the wrong type. The lists have the fields with `Field::strict`, and `deploy`, which `is_usable`
-/// requires to be readable.
-fn check_field_types(document: &Map<String, Value>, key: &RecordKey) -> Result<()> {
-    for field in ["resources", "outputs", "withdrawing", "deploy"] {
-        if !matches!(document.get(field), None | Some(Value::Null | Value::Object(_))) {
-            return Err(damaged_error(key, &format!("has a `{field}` that is no object")));
-        }
-    }
-    for field in ["imports", "outputReads", "cfnImports", "exportNames", "claims", "pendingDeletes"] {
-        if !matches!(document.get(field), None | Some(Value::Null | Value::Array(_))) {
-            return Err(damaged_error(key, &format!("has a `{field}` that is not a list")));
-        }
-    }
-    Ok(())
-}
-
-fn check_resources(document: &Map<String, Value>, key: &RecordKey) -> Result<()> {
-    // Every tool writes this field, even for an empty stack. Without it, a deploy would create a twin of each resource.
-    let Some(Value::Object(resources)) = document.get("resources") else {
-        return Err(damaged_error(key, "has no `resources`"));
-    };
-    for (logical_id, state) in resources {
-        if !state["physicalId"].is_string() || !state["resourceType"].is_string() {
-            return Err(damaged_error(
-                key,
-                &format!("has a resource `{logical_id}` without physical id or type"),
-            ));
-        }
-    }
-    Ok(())
-}
-
-fn damaged_error(key: &RecordKey, problem: &str) -> Error {
-    Error::new(Code::InvalidState, format!("the state file of {key} is damaged: it {problem}"))
-        .hint(format!(
-            "{} restores the last version that cdkd wrote, if the state bucket still has it",
-            NextCommand::restore_state(key)
-        ))
-        .detail("stack", key.stack.as_str())
-        .detail("region", key.region.as_str())
-}
-
-fn too_new_error(key: &RecordKey, version: u64, newest_version: u64) -> Error {
-    // Only the npm tool writes the versions after `CURRENT_VERSION`, up to `NEWEST_KNOWN_VERSION`.
-    let hint = if version > NEWEST_KNOWN_VERSION {
-        format!(
-            "a newer tool has deployed this stack; upgrade cdkd with {}, and try again",
-            NextCommand::upgrade()
-        )
-    } else {
-        format!(
-            "the npm package `cdkd` (a different tool from `cdkdctl`) has deployed this stack; \
-             to manage it with `cdkdctl` instead, adopt it with {}",
-            NextCommand::adopt([key])
-        )
-    };
-    let message = format!(
-        "the state file of {key} has version {version}, and this installation reads only up to \
-         {newest_version}; nothing was changed"
-    );
-    Error::new(Code::UnsupportedStateVersion, message)
-        .hint(hint)
-        .detail("stack", key.stack.as_str())
-        .detail("region", key.region.as_str())
-        .detail("version", version)
-}
-
-impl StoredDelete {
-    fn is_same_resource(&self, pending: &PendingDelete) -> bool {
-        self.address == pending.logical_id && self.state.is_same_resource(&pending.state)
-    }
-}
-
-impl From<&PendingDelete> for StoredDelete {
-    fn from(pending: &PendingDelete) -> Self {
-        Self { address: pending.address().clone(), state: pending.state.clone() }
-    }
-}
-
-impl PendingDelete {
-    pub fn new(address: &ResourceAddress, state: ResourceState) -> Self {
-        Self { logical_id: address.into(), state }
-    }
-
-    /// Returns the address that the resource has had.
-    pub fn address(&self) -> &ResourceAddress {
-        ResourceAddress::borrowed(&self.logical_id)
-    }
-
-    /// Whether both have the same address and stand for the same resource, even if their properties or metadata differ.
-    pub fn is_same_resource(&self, other: &PendingDelete) -> bool {
-        self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
-    }
-
-    /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete. For
-    /// example, a resource was replaced, and has since got its earlier physical resource back. No delete is needed
-    /// then.
-    pub fn is_in_use_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        // Unlike `is_same_resource`, `is_same` ignores the generation, so it finds a resource that has come back.
-        if !crate::state::is_same(&self.state, state) {
-            return false;
-        }
-        // For example, an old and a new `AWS::S3::BucketPolicy` name the same bucket. The old entry of such an
-        // attachment still needs its delete step, which hands the policy of the bucket over to `state`.
-        if crate::resource_types::facts(state.type_name()).identity.is_attachment {
-            return false;
-        }
-        // A handler may give several custom resources the same physical id, and expects a delete for each. So a custom
-        // resource counts as in use only at its own address.
-        !schema::is_custom(state.type_name()) || self.address() == address
     }
 }
 

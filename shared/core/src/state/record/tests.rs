@@ -1,4 +1,5 @@
 use super::*;
+use crate::error::Code;
 
 fn key() -> RecordKey {
     RecordKey::parse("Producer", "us-east-1").unwrap()
