@@ -1,0 +1,120 @@
+//! Finds the stacks of an assembly by a name or a glob, and words the error for a name that matches none. Start with
+//! [`find_stacks`].
+
+use crate::assembly::manifests::manifest::StackArtifact;
+use crate::assembly::manifests::tree::{Assembly, AssemblyStack};
+use crate::assembly::stacks::glob::glob_matches;
+use crate::assembly::stacks::selection::MAX_LISTED;
+use crate::error::{Code, Error, nearest};
+
+/// Finds the stacks that a name or glob names. The first of these comparisons that matches any stack decides:
+///
+/// - the stack name, such as `Prod-Api`;
+/// - the display name, such as `Prod/Api`, with or without a leading `/`;
+/// - the artifact id;
+/// - the pattern as a glob. A glob with `/` is compared only with display names. Any other glob is compared with all
+///   three names, so that `*` also matches the stacks in stages.
+pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
+    let by_name = stacks_where(assembly, |stack| stack.name == pattern);
+    if !by_name.is_empty() {
+        return by_name;
+    }
+
+    let display_name = pattern.strip_prefix('/').unwrap_or(pattern);
+    let by_display_name = stacks_where(assembly, |stack| stack.display_name == display_name);
+    if !by_display_name.is_empty() {
+        return by_display_name;
+    }
+
+    let by_id = stacks_where(assembly, |stack| stack.id == pattern);
+    if !by_id.is_empty() {
+        return by_id;
+    }
+
+    let is_glob = pattern.contains(['*', '?']);
+    if is_glob { stacks_where(assembly, |stack| glob_matches_stack(pattern, stack)) } else { Vec::new() }
+}
+
+fn stacks_where(assembly: &Assembly, is_match: impl Fn(&StackArtifact) -> bool) -> Vec<usize> {
+    let indexed_stacks = assembly.stacks.iter().enumerate();
+    indexed_stacks.filter(|(_, stack)| is_match(&stack.artifact)).map(|(index, _)| index).collect()
+}
+
+fn glob_matches_stack(glob: &str, stack: &StackArtifact) -> bool {
+    let is_construct_path = glob.contains('/');
+    if is_construct_path {
+        glob_matches(glob, &stack.display_name)
+    } else {
+        stack.names().iter().any(|name| glob_matches(glob, name))
+    }
+}
+
+/// Returns the name for which [`find_stacks`] finds only this stack. That is its construct path, with a leading `/` if the path is also
+/// the stack name of another stack.
+pub fn unambiguous_name(assembly: &Assembly, stack: &AssemblyStack) -> String {
+    let path = &stack.artifact.display_name;
+    let is_namesake =
+        |other: &AssemblyStack| other.artifact.name == *path && other.artifact.display_name != *path;
+    if assembly.stacks.iter().any(is_namesake) { format!("/{path}") } else { path.clone() }
+}
+
+/// Creates the error for a name that no stack of the assembly has. Its hint contains the most similar name
+/// and lists the stacks.
+pub fn stack_not_found_error(assembly: &Assembly, pattern: &str) -> Error {
+    let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
+    let all_names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
+    let suggestable_names = all_names.filter(|name| !last_parts_are_unlike(pattern, name));
+    let label_list = join_labels(&labels);
+    let hint = match nearest(pattern, suggestable_names) {
+        Some(similar) => format!("did you mean `{similar}`? The assembly has {label_list}"),
+        None => format!("the assembly has {label_list}"),
+    };
+    let names: Vec<&str> =
+        assembly.stacks.iter().take(MAX_LISTED).map(|stack| stack.artifact.name.as_str()).collect();
+    Error::new(Code::StackNotFound, format!("no stack of the assembly matches `{pattern}`"))
+        .hint(hint)
+        .detail("stack", pattern)
+        .detail("stacks", names)
+}
+
+/// Whether two names both have a `/` or `-`, and their last parts are unlike each other. For example, `Production/Api`
+/// and `Production/Web` share most of their letters, but one is not a misspelling of the other.
+fn last_parts_are_unlike(given: &str, name: &str) -> bool {
+    match (given.rsplit_once(['/', '-']), name.rsplit_once(['/', '-'])) {
+        (Some((_, given)), Some((_, name))) => nearest(given, [name]).is_none(),
+        _ => false,
+    }
+}
+
+fn join_labels(labels: &[String]) -> String {
+    let shown = labels.get(..MAX_LISTED).unwrap_or(labels).join(", ");
+    match labels.len().checked_sub(MAX_LISTED) {
+        Some(more) if more > 0 => format!("{shown} and {more} more"),
+        _ => shown,
+    }
+}
+
+/// Returns the construct path of a stack's stage, if the patterns name no stack in that stage. The CDK CLI would not
+/// deploy the stack then, so the plan points the stage out. Returns `None` for a stack outside of stages.
+///
+/// For example, the result for `Prod/Api` is `Prod` with no pattern or with `*`, which does not count as naming a
+/// stack. It is `None` with the pattern `Prod/Web`.
+pub(crate) fn unnamed_stage(
+    assembly: &Assembly,
+    patterns: &[String],
+    stack: &AssemblyStack,
+) -> Option<String> {
+    if stack.folder.is_empty() {
+        return None;
+    }
+    let (stage, _) = stack.artifact.display_name.rsplit_once('/')?;
+
+    for pattern in patterns.iter().filter(|pattern| *pattern != "*") {
+        for index in find_stacks(assembly, pattern) {
+            if assembly.stacks.get(index).is_some_and(|named| named.folder == stack.folder) {
+                return None;
+            }
+        }
+    }
+    Some(stage.to_owned())
+}
