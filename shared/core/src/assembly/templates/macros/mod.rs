@@ -12,6 +12,14 @@
 //! To *expand* a template is to let CloudFormation run its macros. Parameters are *bound* once they have their values.
 //! A template is *complete* once it has neither macros nor files to include. A `Parent` is a complete template with its
 //! bound parameters, from which the `TemplateURL` and the `Parameters` of its nested stacks are evaluated.
+//!
+//! The parts are:
+//!
+//! - `parameters` binds the parameters with which macros run.
+//! - `user_macros` says which of the user's own macros may run, and which a stack provides.
+
+mod parameters;
+mod user_macros;
 
 use std::collections::BTreeMap;
 
@@ -22,21 +30,20 @@ use super::template_url::TemplateUrl;
 use crate::address::{StackPath, flatten};
 use crate::assembly::limits::MAX_NESTED_STACKS;
 use crate::assembly::manifests::manifest::TemplateFacts;
-use crate::assembly::stacks::glob::glob_matches;
 use crate::assembly::stacks::selection::placeholder_pseudo_parameters;
 use crate::assembly::{NestedTemplate, SelectedStack};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::json::{scalar, to_utf8};
+use crate::json::to_utf8;
 use crate::name::LogicalId;
-use crate::resource_types;
 use crate::state::tree::NESTED;
 use crate::template::macros::{self, Expansion};
 use crate::template::parent::Parent;
 use crate::template::syntax::yaml;
 use crate::template::{
-    BoundParameters, Imports, Lookups, ParameterOrigin, ParameterSources, PseudoParameters, Template,
-    TemplateReads, parse_document, partial,
+    BoundParameters, Imports, Lookups, ParameterSources, PseudoParameters, Template, TemplateReads, partial,
 };
+
+pub use user_macros::check_allowed;
 
 /// What can be done next to complete the templates of a stack. Each pair has the path of its stack.
 #[derive(Default)]
@@ -112,84 +119,6 @@ impl SelectedStack {
         resources.iter().any(|(logical_id, resource)| {
             resource["Type"] == NESTED && !self.nested.contains_key(&path.child(logical_id))
         })
-    }
-
-    /// Returns the names of the macros that the stack itself provides. `read-assembly` warns if the run has used one of
-    /// them, because macros run before any stack is deployed, and thus in their previous version.
-    pub fn provided_macros(&self) -> Vec<String> {
-        let mut names = Vec::new();
-        for (_, template) in self.templates() {
-            let Ok(document) = parse_document(template) else { continue };
-            let Some(resources) = document.get("Resources").and_then(Value::as_object) else { continue };
-            for resource in resources.values() {
-                if resource["Type"] == resource_types::MACRO
-                    && let Some(name) = resource["Properties"]["Name"].as_str()
-                {
-                    names.push(name.to_owned());
-                }
-            }
-        }
-        names
-    }
-
-    /// Binds the parameters of the root stack, so that its macros can run.
-    ///
-    /// A value that comes from the previous deploy or from a `Default` is also copied into `self.parameters`, as if the
-    /// manifest had it. Another run may record a different value before this run locks the stack. With the copy, the
-    /// deploy still uses the value that the macros have seen.
-    ///
-    /// Fails as `macros::bind_parameters`.
-    pub fn bind_for_macros(
-        &mut self,
-        sources: &ParameterSources,
-        lookups: &Lookups,
-    ) -> Result<BoundParameters> {
-        let bound = macros::bind_parameters(&self.template, self.name.as_str(), sources, lookups)?;
-        for (name, value) in bound.stored() {
-            let is_previous_or_default = matches!(
-                bound.sources.get(&name),
-                Some(ParameterOrigin::Previous | ParameterOrigin::Default)
-            );
-            if is_previous_or_default {
-                self.parameters.insert(name, parameter_text(&value));
-            }
-        }
-        Ok(bound)
-    }
-
-    /// Fails with `MissingParameter` if the macros of a renamed stack have run with a default, although the stack
-    /// inherits another value from its old name.
-    ///
-    /// For example, the old stack was deployed with `Stage=prod`, and the default is `dev`. Macros run before the
-    /// inherited values are known, so they have expanded the template for `dev`.
-    ///
-    /// `bound` is the result of `bind_for_macros`, which has also copied the defaults into `self.parameters`.
-    pub fn check_macros_used_inherited_values(
-        &self,
-        inherited: &Map<String, Value>,
-        bound: &BoundParameters,
-    ) -> Result<()> {
-        for (name, inherited_value) in inherited {
-            if bound.sources.get(name) == Some(&ParameterOrigin::Default)
-                && let Some(used_default) = self.parameters.get(name)
-                && *used_default != parameter_text(inherited_value)
-            {
-                return Err(self.inherited_too_late_error(name));
-            }
-        }
-        Ok(())
-    }
-
-    fn inherited_too_late_error(&self, name: &str) -> Error {
-        let message = format!(
-            "the stack was renamed to `{}`, and its macros need the value of the parameter `{name}` \
-             before cdkd can copy it from the old stack",
-            self.name
-        );
-        Error::new(Code::MissingParameter, message).hint(format!(
-            "pass the parameter's current value in this deploy, with `--parameters {}:{name}=VALUE`",
-            self.name
-        ))
     }
 
     /// Returns the work of the next round: the files to include, the macros to run, and the nested templates to
@@ -353,27 +282,4 @@ fn bind_nested_stack(
     let sources =
         ParameterSources { passed: parent.passed_parameters(logical_id)?, ..ParameterSources::default() };
     macros::bind_parameters(template, stack, &sources, lookups)
-}
-
-/// Returns the value of a parameter as a manifest has it, with commas between the items of a list.
-fn parameter_text(value: &Value) -> String {
-    crate::json::items_or_single(value).iter().filter_map(scalar).collect::<Vec<_>>().join(",")
-}
-
-/// Fails with `UnsupportedIntrinsic` if a macro of the user matches none of the `allowed` patterns.
-pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
-    let is_allowed = |name: &&str| allowed.iter().any(|pattern| glob_matches(pattern.trim(), name));
-    let refused: Vec<String> =
-        expansion.user_macros().filter(|name| !is_allowed(name)).map(str::to_owned).collect();
-    let Some(name) = refused.first() else { return Ok(()) };
-    let allowed_with_refused = [allowed, &refused].concat().join(",");
-    Err(Error::new(
-        Code::UnsupportedIntrinsic,
-        format!("the template uses the macro `{name}`, and cdkd's installation does not allow the macro"),
-    )
-    .location(&TemplateLocation::stack(expansion.stack.as_str()))
-    .hint(format!(
-        "a macro runs code even in a plan, so an administrator has to allow it, by setting the \
-         installation's parameter `Macros` to `{allowed_with_refused}`"
-    )))
 }
