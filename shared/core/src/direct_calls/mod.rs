@@ -26,15 +26,10 @@
 //! `errors` translates a failure into a code of Cloud Control, by which `protocol::call` decides on a retry. `deletes`
 //! has the deletes with a final snapshot. A *model* is the properties and attributes of a resource in one object.
 //!
-//! A type is registered in one or more of four tables:
-//!
-//! - `TYPES` has its create, update and delete.
-//! - `EVERYDAY_UPDATES` has an update that covers only common changes.
-//! - `ONLY` has the read of a type for which the service is the only way.
-//! - `EXISTENCE_CHECKS` has a read that precedes the create.
+//! `registry` has the tables in which each type is listed.
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use self::building_blocks::calls::{Calls, made_by_others, refused};
 use self::building_blocks::change::Change;
@@ -44,6 +39,15 @@ use self::building_blocks::properties::{
 };
 pub(crate) use self::errors::NOT_STABILIZED;
 use self::errors::{ALREADY_EXISTS, NOT_FOUND};
+#[cfg(test)]
+use self::registry::existence_checks::EXISTENCE_CHECKS;
+use self::registry::existence_checks::ExistenceCheck;
+#[cfg(test)]
+use self::registry::service_only::ONLY;
+use self::registry::service_only::ServiceOnly;
+#[cfg(test)]
+use self::registry::{EVERYDAY_UPDATES, TYPES};
+use self::registry::{ServiceType, everyday_update, full_update, supporting_type};
 use crate::name::{Account, Region};
 use crate::schema;
 
@@ -55,6 +59,12 @@ pub use errors::handler_code;
 pub(crate) use lambda_function::NAME as LAMBDA_FUNCTION;
 pub use lambda_function::log_group_of_function;
 pub(crate) use lambda_function::may_have_to_be_made_again;
+pub(crate) use registry::existence_checks::{has_existence_check, may_return_latest};
+pub use registry::existence_checks::{next_of_existence_check, region_of_existence_check};
+pub(crate) use registry::service_only::{identifier_without_cloud_control, unknown_property};
+pub use registry::service_only::{lacks_cloud_control, next_of_read};
+pub(crate) use registry::was_left_to_cloud_control;
+pub use registry::{can_create_directly, has_everyday_updates, supports_type, types};
 pub use request::{Action, ServiceRequest};
 
 mod api_gateway;
@@ -93,6 +103,7 @@ mod lambda_permission;
 pub(crate) mod lambda_version;
 mod logs_log_group;
 pub mod rds_changes;
+mod registry;
 mod request;
 mod resource_policy;
 mod s3_bucket;
@@ -262,25 +273,6 @@ fn run_delete(calls: &mut Calls<'_>, task: &Task<'_>) -> OrStop<()> {
     delete(calls, task.identifier)
 }
 
-/// Returns the entry of `TYPES` for a task, if it knows all desired properties.
-fn supporting_type(task: &Task<'_>) -> Option<&'static ServiceType> {
-    TYPES
-        .iter()
-        .find(|service_type| service_type.name == task.type_name && service_type.knows_all(task.desired))
-}
-
-/// Returns the update from `TYPES`, if it can make the whole change.
-fn full_update(task: &Task<'_>) -> Option<Update> {
-    let service_type = supporting_type(task)?;
-    if service_type.removes_unknown_property(task.before) { None } else { service_type.update }
-}
-
-/// Returns the update from `EVERYDAY_UPDATES`. That function itself hands other changes to Cloud Control.
-fn everyday_update(type_name: &str) -> Option<EverydayUpdate> {
-    let (_, update) = EVERYDAY_UPDATES.iter().find(|(name, _)| *name == type_name)?;
-    Some(*update)
-}
-
 /// Returns the identifier for Cloud Control that a model contains.
 fn identifier_in(type_name: &str, model: &Value) -> Option<String> {
     let type_schema = schema::lookup(type_name)?;
@@ -298,246 +290,6 @@ fn has_unknown_creator(responses: &[ServiceResult], last: &Refusal) -> bool {
     !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
 }
 
-/// How resources of a type are created, changed and deleted. An operation that is `None` goes through Cloud Control,
-/// unless `EVERYDAY_UPDATES` covers it.
-struct ServiceType {
-    name: &'static str,
-    /// The properties that the code knows. A resource with any other property is left to Cloud Control.
-    properties: &'static [&'static str],
-    /// Creates the resource and returns its attributes.
-    create: Option<fn(&mut Calls<'_>, &Value) -> OrStop<Value>>,
-    update: Option<Update>,
-    /// Deletes the resource with this identifier. It is no error if the resource does not exist.
-    delete: Option<fn(&mut Calls<'_>, &str) -> OrStop<()>>,
-}
-
-const TYPES: &[ServiceType] = &[
-    api_gateway_deployment::TYPE,
-    api_gateway_method::TYPE,
-    api_gateway_resource::TYPE,
-    api_gateway_v2::INTEGRATION,
-    api_gateway_v2::ROUTE,
-    codebuild_project::TYPE,
-    ec2_eip::TYPE,
-    ec2_internet_gateway::TYPE,
-    ec2_network_acl_entry::TYPE,
-    ec2_route_table::ASSOCIATION,
-    ec2_route_table::TYPE,
-    ec2_security_group::TYPE,
-    ec2_vpc::TYPE,
-    events_rule::TYPE,
-    iam_inline_policy::OF_GROUP,
-    iam_inline_policy::OF_ROLE,
-    iam_inline_policy::OF_USER,
-    iam_instance_profile::TYPE,
-    iam_role::TYPE,
-    kms_alias::TYPE,
-    kms_key::TYPE,
-    lambda_function::TYPE,
-    lambda_permission::TYPE,
-    lambda_version::TYPE,
-    logs_log_group::TYPE,
-    resource_policy::OF_QUEUE,
-    resource_policy::OF_TOPIC,
-    s3_bucket::TYPE,
-    sns_subscription::TYPE,
-    sns_topic::TYPE,
-    sqs_queue::TYPE,
-];
-
-type Update = fn(&mut Calls<'_>, &Change<'_>) -> OrStop<()>;
-
-/// Updates a resource, and returns the attributes that have changed.
-type EverydayUpdate = fn(&mut Calls<'_>, &Change<'_>) -> OrStop<Map<String, Value>>;
-
-/// The types for which only the most common updates are direct calls, such as new code for a function.
-const EVERYDAY_UPDATES: &[(&str, EverydayUpdate)] = &[
-    (api_gateway_deployment::STAGE, api_gateway_deployment::move_stage),
-    (lambda_alias::NAME, lambda_alias::update),
-    (lambda_function::NAME, lambda_function::update),
-    (state_machine::NAME, state_machine::update),
-];
-
-/// What is needed beside the [`ServiceType`] of a type that Cloud Control does not support.
-struct ServiceOnly {
-    name: &'static str,
-    /// The known members of nested objects, as in `("PortRange", "From To")`. The first text is the property whose value is the
-    /// object or a list of such objects. The second has the members, separated by spaces.
-    objects: &'static [(&'static str, &'static str)],
-    /// Whether the resource with this identifier exists.
-    exists: fn(&mut Calls<'_>, &str) -> OrStop<bool>,
-    /// Returns the identifier from the physical id that CloudFormation has given a resource, and from its properties.
-    identifier: fn(&str, &Value) -> String,
-    /// Returns the attributes of an existing resource, from its identifier.
-    attributes: fn(&Calls<'_>, &str) -> Value,
-}
-
-/// The types for which the API of their service is the only way, because Cloud Control does not support them.
-const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
-
-/// How to find an existing resource that a create would overwrite or take over. For example, `PutRolePolicy` silently
-/// overwrites a policy of the same name. A type needs such a check if its create cannot recognize its own resource by
-/// the tag [`MARK`].
-struct ExistenceCheck {
-    name: &'static str,
-    /// Returns the identifier of what exists in the place of a resource with these properties.
-    find: fn(&mut Calls<'_>, &Value) -> OrStop<Option<String>>,
-}
-
-const EXISTENCE_CHECKS: &[ExistenceCheck] = &[
-    ec2_network_acl_entry::EXISTENCE_CHECK,
-    iam_inline_policy::EXISTS_ON_GROUP,
-    iam_inline_policy::EXISTS_ON_ROLE,
-    iam_inline_policy::EXISTS_ON_USER,
-    kms_alias::EXISTENCE_CHECK,
-    resource_policy::EXISTS_ON_QUEUE,
-    resource_policy::EXISTS_ON_TOPIC,
-    s3_bucket::EXISTENCE_CHECK,
-    sns_subscription::EXISTENCE_CHECK,
-];
-
-/// Whether a type is in `EXISTENCE_CHECKS`, so that a read has to precede its create. The children of an API have a
-/// similar read, for which this is false: see `children::needs_vacancy`. The creates of most other types refuse an
-/// existing resource that lacks their tag.
-pub(crate) fn has_existence_check(type_name: &str) -> bool {
-    EXISTENCE_CHECKS.iter().any(|check| check.name == type_name)
-}
-
-/// Whether the service may answer a create with a resource that exists already. `PublishVersion` of Lambda returns the
-/// latest version if the function has not changed, and a version has no mark. So [`next_of_existence_check`] finds the
-/// latest version, and the journal stores it before the create is sent.
-pub(crate) fn may_return_latest(type_name: &str) -> bool {
-    type_name == lambda_version::LATEST_VERSION_CHECK.name
-}
-
-/// Returns the region that a task for [`next_of_existence_check`] must have, if the properties decide it. A subscription
-/// is in the region of its topic, which need not be that of its stack.
-pub fn region_of_existence_check(type_name: &str, desired: &Value) -> Option<Region> {
-    if type_name == sns_subscription::TYPE.name { sns_subscription::region(desired) } else { None }
-}
-
-/// Like [`next`], but checks whether the resource that `task.desired` describes exists already. All requests only read.
-/// `task.region` must be the result of [`region_of_existence_check`], if that returns a region.
-///
-/// At the end, the model is `{}` and the identifier is that of the resource. The model is `Null` if the
-/// resource or its parent does not exist. Only the properties that name the resource count, so the check also
-/// serves a create through Cloud Control.
-pub fn next_of_existence_check(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
-    let mut checks = EXISTENCE_CHECKS
-        .iter()
-        .chain(children::VACANCY_CHECKS)
-        .chain([&lambda_version::LATEST_VERSION_CHECK]);
-    let Some(check) = checks.find(|check| check.name == task.type_name) else {
-        return Next::ByCloudControl;
-    };
-    let mut calls = Calls::new(task, responses);
-    match (check.find)(&mut calls, task.desired) {
-        Ok(Some(identifier)) => Next::Done { identifier, model: json!({}) },
-        Ok(None) => Next::Done { identifier: String::new(), model: Value::Null },
-        Err(stop) => calls.stopped(stop),
-    }
-}
-
-/// Returns each type that this module knows, with the properties that it knows of it.
-pub fn types() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
-    TYPES.iter().map(|known| (known.name, known.properties))
-}
-
-/// Whether a type is in `TYPES`, so that at least some of its operations can be direct calls. [`can_create_directly`] also checks
-/// the properties.
-pub fn supports_type(type_name: &str) -> bool {
-    TYPES.iter().any(|known| known.name == type_name)
-}
-
-/// Whether the most common updates of a type are direct calls, while its other updates go through Cloud Control.
-pub fn has_everyday_updates(type_name: &str) -> bool {
-    everyday_update(type_name).is_some()
-}
-
-/// Whether old versions of cdkd, whose journals name no provider, sent all calls for this type to Cloud Control.
-/// `protocol/migration.rs` needs this to find the provider of an open call in such a journal.
-pub(crate) fn was_left_to_cloud_control(type_name: &str) -> bool {
-    let added_later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
-    has_everyday_updates(type_name)
-        || children::is_child(type_name)
-        || added_later.iter().any(|known| known.name == type_name)
-}
-
-/// Whether Cloud Control does not support this type, so that the API of its service is the only way.
-pub fn lacks_cloud_control(type_name: &str) -> bool {
-    ONLY.iter().any(|only| only.name == type_name)
-}
-
-/// For a type that only its service supports, returns the path of a property that this module does not know, and so
-/// cannot set.
-pub(crate) fn unknown_property(type_name: &str, properties: &Value) -> Option<String> {
-    let only = ONLY.iter().find(|only| only.name == type_name)?;
-    let service_type = TYPES.iter().find(|service_type| service_type.name == type_name)?;
-    for (name, value) in properties.as_object()? {
-        if !service_type.properties.contains(&name.as_str()) {
-            return Some(name.clone());
-        }
-        if let Some(path) = only.unknown_member(name, value) {
-            return Some(format!("{name}.{path}"));
-        }
-    }
-    None
-}
-
-impl ServiceOnly {
-    /// Returns the path of the first unknown member, at any depth, in the value of a property.
-    fn unknown_member(&self, property: &str, value: &Value) -> Option<String> {
-        if let Value::Array(items) = value {
-            return items.iter().find_map(|item| self.unknown_member(property, item));
-        }
-
-        let known_members = self.members_of(property);
-        for (member, member_value) in value.as_object()? {
-            if !known_members.split(' ').any(|known| known == member) {
-                return Some(member.clone());
-            }
-            if let Some(path) = self.unknown_member(member, member_value) {
-                return Some(format!("{member}.{path}"));
-            }
-        }
-        None
-    }
-
-    /// Returns the known members of a property, separated by spaces.
-    fn members_of(&self, property: &str) -> &'static str {
-        match self.objects.iter().find(|(name, _)| *name == property) {
-            Some(&(_, members)) => members,
-            None => "",
-        }
-    }
-}
-
-/// Like [`next`], but reads a resource whose type Cloud Control does not support. The final model is `Null` if it does
-/// not exist.
-pub fn next_of_read(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
-    let Some(only) = ONLY.iter().find(|only| only.name == task.type_name) else {
-        return Next::ByCloudControl;
-    };
-    let mut calls = Calls::new(task, responses);
-    match (only.exists)(&mut calls, task.identifier) {
-        Ok(exists) => {
-            let model = if exists { (only.attributes)(&calls, task.identifier) } else { Value::Null };
-            Next::Done { identifier: task.identifier.to_owned(), model }
-        }
-        Err(stop) => calls.stopped(stop),
-    }
-}
-
-/// Returns the identifier of a resource whose type Cloud Control does not support, or `None` for any other type. `physical_id` may be
-/// one that CloudFormation has made up.
-pub(crate) fn identifier_without_cloud_control(
-    type_name: &str,
-    physical_id: &str,
-    properties: &Value,
-) -> Option<String> {
-    ONLY.iter().find(|only| only.name == type_name).map(|only| (only.identifier)(physical_id, properties))
-}
-
 /// Returns the properties that a resource has after a patch. cdkd patches whole properties only.
 pub fn patched(before: &Value, patch: &Value) -> Value {
     let mut after = before.as_object().cloned().unwrap_or_default();
@@ -552,34 +304,6 @@ pub fn patched(before: &Value, patch: &Value) -> Value {
         }
     }
     Value::Object(after)
-}
-
-/// Whether a resource with these properties is created through the API of its service.
-pub fn can_create_directly(type_name: &str, properties: &Value) -> bool {
-    TYPES.iter().any(|known| known.name == type_name && known.create.is_some() && known.knows_all(properties))
-}
-
-impl ServiceType {
-    fn knows_all(&self, properties: &Value) -> bool {
-        has_only(properties, self.properties)
-    }
-
-    /// Whether an update removes a property that only Cloud Control knows, such as the `DataProtectionPolicy` of a
-    /// topic. The caller has checked that all desired properties are known, so an unknown property in `before` is being
-    /// removed. Attributes such as `Arn` are in `before` too, but do not count.
-    ///
-    /// The result is false for a type without a schema, and for a type that Cloud Control could not update either.
-    fn removes_unknown_property(&self, before: &Value) -> bool {
-        let Some(schema) = schema::lookup(self.name) else {
-            return false;
-        };
-        if lacks_cloud_control(self.name) {
-            return false;
-        }
-        property_names(before).any(|name| {
-            !self.properties.contains(&name) && !schema.is_read_only(&schema::PropertyPath::new([name]))
-        })
-    }
 }
 
 /// The tag by which a create finds its own resource again.
