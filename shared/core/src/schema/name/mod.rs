@@ -5,12 +5,18 @@
 //! from the rule and a [`NameSeed`]. For example, the bucket `Uploads` of the stack `MyApp` is named `myapp-uploads-`,
 //! followed by a hash of ten characters.
 
+//! - `from_schema.rs` finds the property with the name, and its limits.
+//! - `pattern.rs` reads the allowed characters and the length from a regular expression.
+
+mod from_schema;
+mod pattern;
+
 use std::fmt;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::{TypeSchema, read_strings, resolve};
+use super::TypeSchema;
 use crate::json::scalar;
 use crate::name::{Account, LogicalId, Region, StackName};
 use crate::resource_types::{Naming, Suffix, facts};
@@ -133,34 +139,6 @@ impl NameRule {
         self.separator.map_or(shortened, |separator| shortened.trim_end_matches(separator))
     }
 
-    /// Finds the name of a type in its schema: an optional string that cannot be changed and whose allowed
-    /// characters are known.
-    ///
-    /// If the schema does not say which characters are allowed, cdkd sets no name, and AWS generates one. A
-    /// guessed name that the service refuses would break a correct template. [`apply_naming_facts`] adds naming rules
-    /// for some of these types.
-    pub(super) fn from_schema(type_name: &str, schema: &Value) -> Option<Self> {
-        let property = find_name_property(type_name, schema)?;
-
-        let node = resolve(schema, schema.get("properties")?.get(&property)?)?;
-        let is_free_text = node.get("type")?.as_str()? == "string" && node.get("enum").is_none();
-        if !is_free_text {
-            return None;
-        }
-
-        let pattern = Pattern::parse(node.get("pattern")?.as_str()?)?;
-        // The pattern and `maxLength` may each set a limit, and the lower one applies.
-        let max_length = pattern.max_length.into_iter().chain(read_length(node, "maxLength")).min()?;
-        let min_length = read_length(node, "minLength").unwrap_or(0);
-        let allows_only_short_names = max_length < SHORTEST_NAME;
-        // `compose` does not pad a name, so it could not meet a large `minLength`.
-        let needs_long_names = min_length > SHORTEST_NAME;
-        if allows_only_short_names || needs_long_names {
-            return None;
-        }
-        Some(Self::new(property, max_length, pattern.lower_case, pattern.separator))
-    }
-
     /// Reads the text that [`fmt::Display`] writes. That text lacks the suffix, the reserved beginnings and the other
     /// ways of naming, which `apply_naming_facts` adds later.
     pub(super) fn parse_field(text: &str) -> Option<Self> {
@@ -184,65 +162,6 @@ impl fmt::Display for NameRule {
     }
 }
 
-/// Returns the property that most likely is the optional name of a type. Only a property that is create-only or a part
-/// of the identifier can be the name.
-fn find_name_property(type_name: &str, schema: &Value) -> Option<String> {
-    let last_part_of_type = type_name.rsplit("::").next()?.to_ascii_lowercase();
-    let mut unchangeable = top_level_properties(schema, "createOnlyProperties");
-    unchangeable.extend(top_level_properties(schema, "primaryIdentifier"));
-
-    // cdkd sets no property that AWS or the template has to set.
-    let mut set_by_others = top_level_properties(schema, "readOnlyProperties");
-    set_by_others.extend(read_strings(schema.get("required")));
-    // A schema may restrict which properties go together, for example with `oneOf`. A generated name could break such
-    // a rule, so cdkd sets no property that a rule mentions.
-    let combination_rules: String =
-        ["oneOf", "anyOf", "allOf", "requiredXor", "requiredOr", "dependentExcluded"]
-            .iter()
-            .filter_map(|key| Some(schema.get(key)?.to_string()))
-            .collect();
-
-    let mut candidates: Vec<(usize, String)> = Vec::new();
-    for property in unchangeable {
-        let is_mentioned_in_rule = combination_rules.contains(&format!("\"{property}\""));
-        if set_by_others.contains(&property) || is_mentioned_in_rule {
-            continue;
-        }
-        if let Some(rank) = rank_as_name(&property, &last_part_of_type) {
-            candidates.push((rank, property));
-        }
-    }
-    let (_, best) = candidates.into_iter().min()?;
-    Some(best)
-}
-
-/// Says how well a property fits as the name, where 0 is best. `QueueName` of a queue is preferred to `Name`, and `Name` to
-/// `FilterName` of a metric filter. Returns `None` for any other property.
-fn rank_as_name(property: &str, last_part_of_type: &str) -> Option<usize> {
-    let property = property.to_ascii_lowercase();
-    let stem = property.strip_suffix("name")?;
-    match stem {
-        _ if stem == last_part_of_type => Some(0),
-        "" => Some(1),
-        _ if last_part_of_type.ends_with(stem) => Some(2),
-        _ => None,
-    }
-}
-
-/// Returns the properties that a schema lists under `key`, without the nested ones.
-fn top_level_properties(schema: &Value, key: &str) -> Vec<String> {
-    read_strings(schema.get(key))
-        .iter()
-        .filter_map(|pointer| pointer.strip_prefix("/properties/"))
-        .filter(|path| !path.contains('/'))
-        .map(str::to_owned)
-        .collect()
-}
-
-fn read_length(node: &Value, key: &str) -> Option<usize> {
-    usize::try_from(node.get(key)?.as_u64()?).ok()
-}
-
 /// Returns the first 50 bits of a SHA-256 in lower-case base32. The hash covers the parts of the seed, one on
 /// each line, which is unambiguous because no part contains a line break.
 fn hash(seed: &NameSeed<'_>) -> String {
@@ -258,157 +177,6 @@ fn hash(seed: &NameSeed<'_>) -> String {
 /// of a resource that cdkd deploys as parts.
 pub(super) fn plain_name(seed: &NameSeed<'_>) -> String {
     format!("{}-{}-{}", seed.stack.flattened(), seed.logical_id, hash(seed))
-}
-
-/// The restrictions that a regular expression in a schema puts on names.
-struct Pattern {
-    /// The largest length, or `None` if the pattern has no limit.
-    max_length: Option<usize>,
-    lower_case: bool,
-    separator: Option<char>,
-}
-
-/// A set of ASCII characters, with one bit for each character code.
-#[derive(Clone, Copy)]
-struct CharacterSet(u128);
-
-impl CharacterSet {
-    fn from_text(text: &str) -> Self {
-        Self(text.bytes().filter(u8::is_ascii).fold(0, |set, byte| set | 1 << byte))
-    }
-
-    /// Returns the characters that `\w` stands for.
-    fn word_characters() -> Self {
-        Self::from_text(&[LOWER, UPPER, DIGITS, "_"].concat())
-    }
-
-    fn insert_all(&mut self, other: Self) {
-        self.0 |= other.0;
-    }
-
-    fn contains_all(self, text: &str) -> bool {
-        let wanted = Self::from_text(text).0;
-        self.0 & wanted == wanted
-    }
-}
-
-/// A character class with its quantifier, such as `[a-z0-9-]{1,30}`.
-struct RepeatedClass {
-    characters: CharacterSet,
-    /// `None` means that there is no limit.
-    max_repetitions: Option<usize>,
-}
-
-const LOWER: &str = "abcdefghijklmnopqrstuvwxyz";
-const UPPER: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
-const DIGITS: &str = "0123456789";
-
-impl Pattern {
-    /// Parses a sequence of character classes with quantifiers, such as `^[a-z][a-z0-9-]{1,30}$`. Most
-    /// patterns have this form. Returns `None` for all others: groups, alternatives, negated classes and
-    /// look-ahead.
-    fn parse(pattern: &str) -> Option<Self> {
-        let classes = parse_classes(pattern)?;
-        let (_, after_first) = classes.split_first()?;
-
-        // The names that cdkd creates start with a letter, and may have letters and digits at any other position. So
-        // the first class may lack digits, as in `[a-z][a-z0-9]*`, but only if it matches a single character.
-        let allows_digits = all_allow(after_first, DIGITS) && all_repeated_allow(&classes, DIGITS);
-        if !allows_digits || !all_allow(&classes, LOWER) {
-            return None;
-        }
-        Some(Self {
-            // The sum is `None` as soon as one class may repeat without limit.
-            max_length: classes.iter().map(|class| class.max_repetitions).sum(),
-            lower_case: !all_allow(&classes, UPPER),
-            separator: ['-', '_']
-                .into_iter()
-                .find(|separator| all_repeated_allow(&classes, &separator.to_string())),
-        })
-    }
-}
-
-fn all_allow(classes: &[RepeatedClass], characters: &str) -> bool {
-    classes.iter().all(|class| class.characters.contains_all(characters))
-}
-
-/// Like [`all_allow`], but skips the classes that match only one character. Such a class usually restricts the first
-/// or the last character of a name, as in `[a-z][a-z0-9-]*[a-z0-9]`, and cdkd puts no separator there.
-fn all_repeated_allow(classes: &[RepeatedClass], characters: &str) -> bool {
-    let mut repeated = classes.iter().filter(|class| class.max_repetitions != Some(1));
-    repeated.all(|class| class.characters.contains_all(characters))
-}
-
-fn parse_classes(pattern: &str) -> Option<Vec<RepeatedClass>> {
-    let mut rest = pattern.trim_start_matches('^').trim_end_matches('$');
-    let mut classes = Vec::new();
-    while !rest.is_empty() {
-        let (characters, after_class) = parse_class(rest)?;
-        let (max_repetitions, after_quantifier) = parse_quantifier(after_class)?;
-        classes.push(RepeatedClass { characters, max_repetitions });
-        rest = after_quantifier;
-    }
-    Some(classes)
-}
-
-/// Parses `[…]` or `\w`. Returns the characters and the rest of the pattern.
-fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
-    if let Some(rest) = text.strip_prefix("\\w") {
-        return Some((CharacterSet::word_characters(), rest));
-    }
-    let is_negated = text.starts_with("[^");
-    if is_negated {
-        return None;
-    }
-
-    let mut chars = text.strip_prefix('[')?.chars();
-    let mut allowed = CharacterSet(0);
-    // The previous character, if it can begin a range such as `a-z`.
-    let mut range_start: Option<char> = None;
-    loop {
-        let character = chars.next()?;
-        match (character, range_start.take()) {
-            (']', _) => return Some((allowed, chars.as_str())),
-            ('\\', _) => allowed.insert_all(parse_escape(chars.next()?)?),
-            // Before the end of the class or an escape, `-` stands for itself.
-            ('-', Some(first)) if !chars.as_str().starts_with([']', '\\']) => {
-                let last = chars.next()?;
-                let range: String = (first..=last).collect();
-                allowed.insert_all(CharacterSet::from_text(&range));
-            }
-            _ => {
-                allowed.insert_all(CharacterSet::from_text(&character.to_string()));
-                range_start = Some(character);
-            }
-        }
-    }
-}
-
-/// Returns what a character stands for after a backslash, or `None` for an escape that cdkd does not know, such as `\p`.
-fn parse_escape(escaped: char) -> Option<CharacterSet> {
-    match escaped {
-        'w' => Some(CharacterSet::word_characters()),
-        'd' => Some(CharacterSet::from_text(DIGITS)),
-        's' => Some(CharacterSet::from_text(" ")),
-        _ if escaped.is_ascii_alphanumeric() => None,
-        _ => Some(CharacterSet::from_text(&escaped.to_string())),
-    }
-}
-
-/// Parses `*`, `+`, `{n}`, `{n,}`, `{n,m}` or nothing. Returns the largest number of repetitions, or `None`
-/// if there is no limit, and the rest of the pattern.
-fn parse_quantifier(text: &str) -> Option<(Option<usize>, &str)> {
-    if let Some(rest) = text.strip_prefix(['*', '+']) {
-        return Some((None, rest));
-    }
-    let Some(rest) = text.strip_prefix('{') else { return Some((Some(1), text)) };
-    let (body, rest) = rest.split_once('}')?;
-    let max_repetitions = match body.split_once(',') {
-        Some((_, "")) => None,
-        Some((_, max_repetitions)) => Some(max_repetitions.parse().ok()?),
-        None => Some(body.parse().ok()?),
-    };
-    Some((max_repetitions, rest))
 }
 
 /// Replaces, removes or completes the naming rule of a schema with the `NameFacts` of its type.
@@ -560,30 +328,6 @@ pub(super) mod tests {
         assert_eq!(hash_of("App", "Jobs", 0), first);
         for other in [hash_of("App", "Jobs", 1), hash_of("App2", "Jobs", 0), hash_of("App", "Jobs2", 0)] {
             assert_ne!(other, first);
-        }
-    }
-
-    #[test]
-    fn patterns_say_which_names_are_allowed() {
-        for (pattern, want) in [
-            ("^[a-zA-Z0-9_-]{1,64}$", Some((Some(64), false, Some('-')))),
-            ("[\\.\\-_A-Za-z0-9]+", Some((None, false, Some('-')))),
-            ("^[\\w+=,.@-]+$", Some((None, false, Some('-')))),
-            ("^[a-z][a-z0-9-]{2,31}$", Some((Some(32), true, Some('-')))),
-            ("^[a-zA-Z][a-zA-Z0-9_]*$", Some((None, false, Some('_')))),
-            ("^[a-zA-Z0-9]+$", Some((None, false, None))),
-            ("^[-_A-Za-z-0-9][-_A-Za-z0-9 ]{1,126}[-_A-Za-z-0-9]$", Some((Some(128), false, Some('-')))),
-            ("^[0-9A-Z]+$", None),
-            ("^[a-zA-Z]+$", None),
-            ("^[^:*]*$", None),
-            ("^(a|b)$", None),
-            ("^(?=.{2,256}$)[a-z0-9]+$", None),
-            ("^[\\p{L}]+$", None),
-            ("[a-z", None),
-            ("", None),
-        ] {
-            let got = Pattern::parse(pattern).map(|p| (p.max_length, p.lower_case, p.separator));
-            assert_eq!(got, want, "{pattern}");
         }
     }
 
