@@ -14,19 +14,30 @@
 //! ```text
 //! {{resolve:secretsmanager:cdkd-attributes/{digest}:SecretString:3-part-2c::}}
 //! ```
+//!
+//! Start at [`AttributeStore`], which has the content of a store. The parts are:
+//!
+//! - `kept_references.rs` recognizes the references to a store, and reads what their keys say.
+//! - `repeated_secrets.rs` keeps the known secrets that a handler repeats in its response.
+
+mod kept_references;
+mod repeated_secrets;
 
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 use zeroize::{Zeroize, Zeroizing};
 
-use super::chance::{is_address, is_plain_word_or_number};
-use super::dynamic_reference::{HEAD, TAIL, find_all, pieces_with};
-use super::redactor::{Found, Redactor};
-use super::reference::{Reference, parse};
+use super::chance::is_address;
+use super::dynamic_reference::{HEAD, TAIL};
 use crate::digest::Digest;
 use crate::json;
-use crate::value::{GeneratedSecret, MASK, Node, Piece, Secret, Text};
+use crate::value::MASK;
+
+pub(crate) use kept_references::{delimiters_of, in_base64, may_have_delimiter, store_named_in};
+pub use kept_references::{
+    is_in_attribute_store, is_kept_credential, is_kept_on_suspicion, pieces, text_to_encode,
+};
 
 /// How the names of all attribute stores begin.
 pub const PREFIX: &str = "cdkd-attributes/";
@@ -38,82 +49,13 @@ const MAX_STORE_BYTES: usize = 65_536;
 const PART_LABEL: &str = "part";
 /// Like [`PART_LABEL`], for a part that is known to be a credential.
 const CREDENTIAL_LABEL: &str = "credential";
-/// The label of a field with a known secret that the handler of a custom resource has repeated in its response, such as
-/// a password from its properties.
-const REPEATED_SECRET_LABEL: &str = "secret";
 /// The label of a field that has a whole response with `NoEcho`. It is followed by the client token of the call.
 const RESPONSE_LABEL: &str = "response";
-/// The delimiters at which templates usually split a value. `conceal_setting` uses them.
-const USUAL_DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
-/// The made-up resource type of the [`GeneratedSecret`] that `in_base64` returns.
-const BASE64_TYPE_NAME: &str = "Fn::Base64";
 
 /// Returns the name of a new store, which is derived from `seed`. A repeated try has to give the same `seed`, so that
 /// it finds the same store.
 pub fn new_store_name(seed: &str) -> String {
     PREFIX.chars().chain(Digest::compute(seed.as_bytes()).to_string().chars().take(32)).collect()
-}
-
-/// Returns the store and the field of the first reference to any store in a text.
-fn store_and_key(text: &str) -> Option<(&str, &str)> {
-    find_all(text).iter().find_map(|token| match parse(token).ok()? {
-        Reference::SecretsManager { id, key, .. } if id.starts_with(PREFIX) => {
-            Some((id, key.unwrap_or_default()))
-        }
-        _ => None,
-    })
-}
-
-/// Returns the name of the first attribute store to which a dynamic reference in the text refers.
-pub(crate) fn store_named_in(text: &str) -> Option<&str> {
-    store_and_key(text).map(|(store, _)| store)
-}
-
-/// Whether a secret is kept in an attribute store.
-pub fn is_in_attribute_store(secret: &Secret) -> bool {
-    store_named_in(&secret.token).is_some()
-}
-
-/// Splits an attribute into text and references to attribute stores. Any other dynamic reference in it stays text (requirement S15).
-pub fn pieces(attribute: &str) -> Text {
-    pieces_with(attribute, |token| {
-        is_in_attribute_store(&token.secret()).then(|| Piece::Secret(token.secret()))
-    })
-}
-
-/// Whether a kept part of an attribute may contain `delimiter`. For example, the attribute was split at commas when it
-/// was kept, and the template now splits it at colons. `Fn::Split` cannot be evaluated then, because it does not see
-/// the value.
-pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
-    let Some((_, key)) = store_and_key(&secret.token) else { return false };
-
-    // After its number, the key has the label and then the delimiters that the part is known not to contain. So the
-    // part `3-part-2c` has no comma, but may have any other delimiter. For other labels, the result is false.
-    let mut key_parts = key.split('-').skip(1);
-    matches!(key_parts.next(), Some(PART_LABEL | CREDENTIAL_LABEL))
-        && key_parts.all(|excluded| excluded != hex::encode(delimiter))
-}
-
-/// Whether a kept value is not known to be a credential, and is kept only as a precaution. For example, a handler has
-/// repeated a field of a secret that looks like an ordinary setting.
-pub fn is_kept_on_suspicion(secret: &Secret) -> bool {
-    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART_LABEL))
-}
-
-/// Whether a secret is an attribute that is known to be a credential. This is not the opposite of
-/// `is_kept_on_suspicion`: both are false for a secret that a handler has only repeated (`REPEATED_SECRET_LABEL`).
-pub fn is_kept_credential(secret: &Secret) -> bool {
-    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL_LABEL))
-}
-
-/// Returns the delimiters at which the kept parts of an attribute were split. `attribute` is its stored text. The keys
-/// of all parts list the same delimiters, so only the first reference is read.
-pub(crate) fn delimiters_of(attribute: &str) -> BTreeSet<String> {
-    let Some((_, key)) = store_and_key(attribute) else { return BTreeSet::new() };
-
-    // The delimiters follow the number and the label.
-    let in_hexadecimal = key.split('-').skip(2);
-    in_hexadecimal.filter_map(|delimiter| String::from_utf8(hex::decode(delimiter).ok()?).ok()).collect()
 }
 
 /// The location of a kept response with `NoEcho`. The record has it as `{call}@{store}`.
@@ -130,30 +72,6 @@ impl<'k> KeptResponse<'k> {
     pub fn parse(text: &'k str) -> Option<Self> {
         text.split_once('@').map(|(call, store)| Self { call, store })
     }
-}
-
-/// Returns a secret that stands for `Fn::Base64` of a text. Returns `None` unless all secrets in the text are kept
-/// attributes.
-///
-/// For example, the user data of an instance contains a kept attribute of a custom resource. The evaluation of the
-/// template reads no secrets, and so cannot encode the user data. The text is encoded later, when the returned secret
-/// is read.
-pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
-    if !text.secrets().all(is_in_attribute_store) {
-        return None;
-    }
-
-    // The text travels in the `identifier` of a generated secret with a made-up type. `text_to_encode` takes it out again.
-    let identifier = Node::Text(text.clone()).to_document().to_string();
-    let minted =
-        GeneratedSecret { type_name: BASE64_TYPE_NAME.to_owned(), identifier, attribute: String::new() };
-    Some(Secret { minted: Some(minted), ..Secret::own(MASK) })
-}
-
-/// Returns the text of a secret that `in_base64` has made.
-pub fn text_to_encode(secret: &Secret) -> Option<Text> {
-    let minted = secret.minted.as_ref().filter(|minted| minted.type_name == BASE64_TYPE_NAME)?;
-    Node::from_document(&minted.identifier.parse().ok()?).ok()?.scalar_text()
 }
 
 /// The content of a store. It has plaintexts, so it cannot be printed.
@@ -289,60 +207,6 @@ impl AttributeStore {
         let label_parts: Vec<String> =
             [label.to_owned()].into_iter().chain(delimiters.iter().map(hex::encode)).collect();
         self.keep(text, &label_parts.join("-"))
-    }
-
-    /// Conceals a match that is probably an ordinary setting, such as the field `host` of a JSON secret. The match is
-    /// split at the usual delimiters, so that templates can still split it. A plain word such as `prod` stays visible,
-    /// because it may become part of a resource's name.
-    fn conceal_setting(&mut self, text: &str) -> String {
-        // Only a text of letters stays visible, so a number such as a port is concealed.
-        let is_plain_word = is_plain_word_or_number(text) && text.chars().all(char::is_alphabetic);
-        if is_plain_word {
-            return text.to_owned();
-        }
-        let no_part_is_visible = |_: &str| false;
-        self.conceal_parts(text, &USUAL_DELIMITERS.map(str::to_owned).into(), &no_part_is_visible)
-    }
-
-    /// Conceals the key of an object only if it contains a credential, because templates cannot look up a concealed key.
-    fn conceal_key(&mut self, key: &str, redactor: &Redactor) -> String {
-        let has_credential = redactor.find(key).iter().any(Found::may_be_credential);
-        if has_credential { self.keep(key, REPEATED_SECRET_LABEL) } else { key.to_owned() }
-    }
-
-    /// Keeps each secret that a custom resource's response repeats, and returns the response's data with references in
-    /// place of the plaintexts.
-    pub fn conceal_secrets(&mut self, data: &Value, redactor: &Redactor) -> Value {
-        match data {
-            Value::Array(items) => items.iter().map(|item| self.conceal_secrets(item, redactor)).collect(),
-            Value::Object(members) => members
-                .iter()
-                .map(|(key, member)| {
-                    (self.conceal_key(key, redactor), self.conceal_secrets(member, redactor))
-                })
-                .collect(),
-            Value::Number(number) if redactor.is_plaintext(&number.to_string()) => {
-                self.keep(&number.to_string(), REPEATED_SECRET_LABEL).into()
-            }
-            Value::String(text) => self.conceal_in_text(text, redactor).into(),
-            other => other.clone(),
-        }
-    }
-
-    fn conceal_in_text(&mut self, text: &str, redactor: &Redactor) -> String {
-        let mut concealed = text.to_owned();
-
-        // Replace from the end, so that the ranges of earlier matches stay valid.
-        for found in redactor.find(text).into_iter().rev() {
-            let part = text.get(found.range.clone()).unwrap_or_default();
-            let replacement = if found.may_be_credential() {
-                self.keep(part, REPEATED_SECRET_LABEL)
-            } else {
-                self.conceal_setting(part)
-            };
-            concealed.replace_range(found.range, &replacement);
-        }
-        concealed
     }
 }
 
