@@ -1,29 +1,32 @@
 //! Decides what a run writes into the [history](crate::revision::history) of each stack, and into the [log](crate::revision::log) of
 //! deploys. A later [rollback](super::rollback) reads both.
 //!
-//! The history has one entry ([`StoredEntry`]) for each run that changed a stack. The log has one [`DeploySummary`]
+//! The history has one entry ([`StoredEntry`]) for each run that changed a stack. The log has one [`DeploySummary`](crate::run::documents::deploy_summary::DeploySummary)
 //! for each run, with all its stacks. A *revision* is the templates and settings of a deploy.
+//!
+//! Start with [`StoredEntry::for_stack_plan`]. The parts are:
+//!
+//! - `changes` describes the steps of a plan for an entry.
+//! - `deploy_summary` builds the summary of a run.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod changes;
+mod deploy_summary;
 
+use std::collections::BTreeSet;
+
+use self::changes::{StepContext, describe_change, describe_removal};
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::error::Result;
-use crate::name::RecordKey;
-use crate::resource_types::holds_data;
 use crate::revision::history::{Before, EntryKey, RunKind};
-use crate::revision::log::{LogKey, owner_of};
 use crate::run::StackReason;
 use crate::run::documents::config::{DeployTask, RunConfig, StackOfLevel};
-use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack, order_only_dependencies};
-use crate::run::documents::history::{Change, Entry, Moved, Removal, StoredEntry};
-use crate::run::plan::{Deployment, RunPlan};
+use crate::run::documents::history::{Entry, Moved, StoredEntry};
 use crate::run::queue::waves::STACKS_PER_WAVE;
 use crate::run::stack::UnplannedStack;
-use crate::stack_plan::ownership::has_generated_id;
 use crate::stack_plan::removal::leftovers::stuck;
-use crate::stack_plan::rollback::resources::{Earlier, identity_of, published_resources};
-use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted_by_policy};
+use crate::stack_plan::rollback::resources::published_resources;
+use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent};
 use crate::state::{Deploy, Import, Record, ResourceLocation, ResourceState};
 
 impl StoredEntry {
@@ -173,64 +176,6 @@ fn describe_move(stack: &UnplannedStack, address: &ResourceAddress) -> Option<Mo
     Some(Moved { from, to })
 }
 
-/// The facts that decide whether the resource of a step stays in AWS, besides the step itself.
-#[derive(Clone, Copy)]
-struct StepContext {
-    /// Whether AWS deletes the resource together with its parent, even if the step retains it. For example, Lambda
-    /// deletes a retained version with its function.
-    is_deleted_with_parent: bool,
-    /// Whether the stack is gone after the run.
-    stack_leaves: bool,
-}
-
-/// Describes a step for the history.
-fn describe_change(step: &Step, context: StepContext) -> Change {
-    let is_retained = step.operation == Operation::Retain && !context.is_deleted_with_parent;
-    Change {
-        operation: step.operation,
-        logical_id: step.address.to_string(),
-        type_name: step.type_name.to_string(),
-        retained: if is_retained { step.identifier.clone().map(String::from) } else { None },
-    }
-}
-
-/// Returns the identity of the resource that a step takes out of the stack, if any, and what becomes of that resource.
-fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Removal)> {
-    if !step.may_remove_resource() && !step.has_moved_away() {
-        return None;
-    }
-
-    let state = step.before.as_ref()?;
-    // Unlike in `describe_change`, a replacement counts too if its policy retains the old resource. A rollback looks
-    // here for the state of each resource that it may reuse.
-    let is_retained = step.operation == Operation::Retain || step.retains();
-
-    // `destination` is set if the resource has moved to another stack.
-    let removal = if let Some(to) = state.destination() {
-        // The new stack may be destroyed later, and may leave the resource in AWS. A rollback then needs its state.
-        let kept_state = may_outlive_stack(state).then(|| Box::new(state.clone()));
-        Removal::Moved { to, state: kept_state }
-    } else if is_retained && !context.is_deleted_with_parent {
-        Removal::Retained(Box::new(state.clone()))
-    } else if context.stack_leaves && may_be_abandoned_with_data(state) {
-        let mut state = state.clone();
-        state.set_failed_delete(None);
-        Removal::Retained(Box::new(state))
-    } else {
-        Removal::Deleted
-    };
-    Some((identity_of(state), removal))
-}
-
-/// Whether a resource with data may stay in AWS although its stack leaves the app. For example, the delete of a bucket
-/// has failed once, and the pruned stack abandons the bucket if the delete fails again.
-///
-/// The entry is written before that second try. So it lists the bucket as retained, and a rollback checks whether the
-/// bucket still exists.
-fn may_be_abandoned_with_data(state: &ResourceState) -> bool {
-    state.failed_delete().is_some() && holds_data(state.type_name()) && Earlier::Retained(state).can_return()
-}
-
 /// Whether a stack is in the run only incidentally. Either it is a follower, which is redeployed only to get new
 /// values, or an earlier run has pruned it, and this run only retries a failed delete.
 fn is_incidental(stack: &UnplannedStack) -> bool {
@@ -255,13 +200,6 @@ fn retries_failed_prune(stack: &UnplannedStack) -> bool {
 
     let mut states = record.resource_states().chain(record.pending_resources());
     states.any(|(_, state)| state.failed_delete().is_some())
-}
-
-/// Whether a resource has data, and can be recognized in AWS after its stack is gone. That is so if its deletion policy
-/// retains it, or if its id was generated. Otherwise, a table with the fixed name `orders` may have been deleted, and
-/// the `orders` in AWS may be a later table.
-fn may_outlive_stack(state: &ResourceState) -> bool {
-    holds_data(state.type_name()) && (!is_deleted_by_policy(state) || has_generated_id(state))
 }
 
 /// Whether an import now comes from another stack. For example, an export moves from `Old` to `New`, and keeps its
@@ -302,62 +240,5 @@ fn stack_before_run(stack: &UnplannedStack) -> Before {
         Some(digest) if stack.deployed.is_stored => Before::Revision(digest),
         None if stack.record.is_new() && stack.stack.inputs.config.adopted.is_none() => Before::New,
         _ => Before::Other,
-    }
-}
-
-impl DeploySummary {
-    /// Returns the summary of a run, or `None` if no stack needs a history entry. Stacks that are in the run only
-    /// incidentally, such as followers, do not count and are not listed.
-    ///
-    /// # Errors
-    /// Returns the errors of [`StoredEntry::for_stack_plan`].
-    pub fn from_plan(plan: &RunPlan<'_>) -> Result<Option<(LogKey, Self)>> {
-        let task = plan.config.deploy()?;
-        let places: BTreeMap<RecordKey, &StackOfLevel> =
-            plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
-        let mut summary = Self { claims: task.claims.clone(), marks_completion: true, ..Self::default() };
-        // This is the time of the run in the log. It stays `None` if no stack changes.
-        let mut changed_at = None;
-        for Deployment { stack, planned } in plan.deployments() {
-            let config = &stack.stack.inputs.config;
-            let Some(place) = places.get(stack.key()) else {
-                continue;
-            };
-
-            if is_incidental(stack) {
-                continue;
-            }
-
-            let is_changed = StoredEntry::is_needed(stack, &planned.plan)?;
-            if is_changed {
-                changed_at = Some(stack.begun_at);
-            }
-
-            let app = config.app.as_ref().map(|app| app.name.clone());
-            // The app of the run is that of its first stack that has one, and is not a mere dependency.
-            if config.reason != StackReason::Dependency && summary.app.is_none() {
-                summary.app.clone_from(&app);
-            }
-
-            if let Some(rollback_resources) = &config.rollback_resources {
-                summary.returns_to = Some(rollback_resources.point.clone());
-            }
-
-            summary.stacks.push(LoggedStack {
-                place: (*place).clone(),
-                app,
-                stage: config.stage.clone(),
-                is_dependency: config.reason == StackReason::Dependency,
-                is_new: stack.record.is_new() && config.adopted.is_none(),
-                leaves: config.reason.leaves(),
-                depended_on: order_only_dependencies(stack.key(), &stack.record),
-                changes: is_changed,
-            });
-        }
-
-        let Some(at) = changed_at else { return Ok(None) };
-        let owner = owner_of(summary.app.as_deref(), &summary.claims.started_by);
-        let run = plan.config.run.name.clone();
-        Ok(Some((LogKey { at, kind: task.kind, owner, run }, summary)))
     }
 }
