@@ -18,14 +18,23 @@
 //! destination. The table has now left, but has not arrived. Then the record of `Data` gets the table, with an
 //! *arrival* that names the origin and stays until a deploy of `Data` succeeds. The move is *unfinished* as long as
 //! either mark is on record.
+//!
+//! These parts serve the mover as a whole:
+//!
+//! - `moving_stack` has what it knows of each stack.
+//! - `interrupted` resumes the moves of earlier runs.
+//! - `refusals` finds the errors that refuse the run.
 
 pub mod changes;
 mod equal;
 pub mod expiring_stacks;
 pub mod former;
+mod interrupted;
 pub mod mapping;
+mod moving_stack;
 mod owners;
 pub mod paths;
+mod refusals;
 mod requested;
 #[cfg(test)]
 mod tests;
@@ -41,24 +50,23 @@ use serde::{Deserialize, Serialize};
 pub use self::equal::Ambiguity;
 pub use self::equal::Newcomer;
 use self::mapping::Mapping;
+use self::moving_stack::MovingStack;
+use self::refusals::has_protected_data;
+pub(crate) use self::refusals::old_id_in_use;
 pub use self::undone::moves_back_before_destroy;
 pub use self::unmade::UnmadeEntries;
 use crate::address::{ResourceAddress, StackPath};
-use crate::assembly::manifests::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
 use crate::provider::single_resource_stack;
 use crate::resource_types::holds_data;
-use crate::run::StackReason;
-use crate::run::rollback::moves::{Misplaced, RestoredStack, moves_back};
+use crate::run::rollback::moves::{Misplaced, moves_back};
 use crate::run::stack::UnplannedStack;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::changes::snapshots::is_tracked_snapshot;
-use crate::stack_plan::rollback::resources::ResourceIdentities;
-use crate::stack_plan::{Operation, Plan, identity, is_wanted_in};
+use crate::stack_plan::{Operation, Plan, identity};
 use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceLocation, ResourceState};
-use crate::template::Template;
 
 /// The move of one deployed resource to another logical id or stack of its region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,19 +175,6 @@ fn refused(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
     Error::new(Code::CannotMove, format!("`{from}` cannot move to `{to}`, because {why}"))
 }
 
-/// Returns the error for a resource that would be created again while its move to another stack is not finished.
-pub(crate) fn old_id_in_use(from: &ResourceLocation, to: &ResourceLocation) -> Error {
-    let message = format!(
-        "`{from}` cannot be created yet: an earlier deploy began to move the resource with that logical id to `{to}`, \
-         and the move is not finished"
-    );
-    let hint = format!(
-        "deploy `{}` and `{}` together, with only one of the two resources in the app; add the other in a later deploy",
-        from.stack, to.stack
-    );
-    Error::new(Code::CannotMove, message).hint(hint)
-}
-
 /// The outcome of planning the moves of a run.
 #[derive(Debug, Default)]
 pub struct Moves {
@@ -219,130 +214,11 @@ impl Moves {
     }
 }
 
-/// A stack of the run, with a copy of its record in which the moves are made.
-#[derive(Clone, Debug)]
-struct MovingStack {
-    key: RecordKey,
-    reason: StackReason,
-    /// The CDK stage of the stack, within which `--moves auto` may move resources. It is `None` if the stack does not
-    /// get its templates from the app, but is deployed again from a stored revision.
-    stage: Option<String>,
-    /// The new name of a stack that a mapping file renames as a whole.
-    renamed_to: Option<StackName>,
-    /// The ids of the resources that `--moves auto` must leave alone, as old or as new ids. A mapping file can still
-    /// move these resources.
-    pinned: BTreeSet<ResourceAddress>,
-    record: Record,
-    /// The types of the resources that the templates have, by their ids.
-    template_types: IndexMap<ResourceAddress, ResourceType>,
-    /// The `AWS::StackId` of each nested stack, by its path.
-    nested_stack_ids: IndexMap<StackPath, String>,
-    /// The resources whose move to another stack was interrupted before they arrived, by their old ids. The
-    /// templates no longer have these ids.
-    not_arrived: Vec<(ResourceAddress, ResourceState)>,
-    /// In a rollback, the resources that the stack had at the point to which it returns.
-    earlier_resources: Option<ResourceIdentities>,
-}
-
-impl MovingStack {
-    fn new(stack: &UnplannedStack) -> Result<Self> {
-        let tree = stack.tree()?;
-        let config = &stack.stack.inputs.config;
-
-        let mut template_types = IndexMap::new();
-        for id in tree.dependencies()?.into_keys().filter(|id| is_wanted_in(&tree, id)) {
-            if let Some((_, resource)) = tree.resource(&id) {
-                let type_name = resource.type_name.clone();
-                template_types.insert(id, type_name);
-            }
-        }
-
-        let mut pinned = BTreeSet::new();
-        for (path, opened) in tree.stacks() {
-            pinned.extend(excluded_from_moves(path, &opened.template));
-        }
-        // The deployed templates count too, because a resource at an old id is no longer in the new ones.
-        for (path, template) in &stack.deployed.templates {
-            pinned.extend(excluded_from_moves(path, template));
-        }
-        pinned.extend(config.do_not_refactor.iter().cloned());
-        // A retired export has left the template but stays for its importers, and so do the resources behind it.
-        if Safeguard::PinRetiredResources.is_on() {
-            pinned.extend(stack.record.retired_exports().into_values().flatten());
-        }
-
-        // The stage in `config.app` comes first, because the assembly does not know the stage of a stack that has left
-        // the app.
-        let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
-        let nested_stack_ids =
-            tree.stacks().map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()));
-
-        Ok(Self {
-            key: stack.key().clone(),
-            reason: config.reason,
-            stage: config.repeated_revision.is_none().then(|| stage.clone()),
-            renamed_to: None,
-            pinned,
-            record: stack.record.clone(),
-            template_types,
-            nested_stack_ids: nested_stack_ids.collect(),
-            not_arrived: Vec::new(),
-            earlier_resources: stack.rollback_resources().map(|rollback| rollback.resources.clone()),
-        })
-    }
-
-    /// Whether the stack is deployed again from a stored revision, and not from the templates of the app.
-    const fn repeats_revision(&self) -> bool {
-        self.stage.is_none()
-    }
-
-    fn location(&self, address: &ResourceAddress) -> ResourceLocation {
-        ResourceLocation::new(&self.key.stack, address)
-    }
-
-    /// Returns what a rollback has to know of the stack, if the run is one.
-    fn in_rollback(&self) -> Option<RestoredStack<'_>> {
-        let earlier_resources = self.earlier_resources.as_ref()?;
-        Some(RestoredStack {
-            key: &self.key,
-            record: &self.record,
-            wanted: &self.template_types,
-            earlier_resources,
-        })
-    }
-
-    /// Returns the resources that the templates no longer have, and that have not moved so far: those on record,
-    /// followed by those in `not_arrived`.
-    fn removed_resources(&self) -> impl Iterator<Item = (&ResourceAddress, ResourceState)> {
-        let gone = self.record.addresses().filter(|id| !self.template_types.contains_key(*id));
-        let not_arrived = self.not_arrived.iter().map(|(id, state)| (id, state.clone()));
-        gone.filter_map(|id| Some((id, self.record.resource(id)?))).chain(not_arrived)
-    }
-
-    /// Returns the type of the resource at `address`, if the templates have it and the record does not. The deploy
-    /// creates such a resource, unless another one moves there.
-    fn type_to_create(&self, address: &ResourceAddress) -> Option<&ResourceType> {
-        if self.record.view(address).is_some() { None } else { self.template_types.get(address) }
-    }
-}
-
 /// The move of an equal resource that something prevents.
 #[derive(Clone, Debug)]
 struct BlockedMove {
     candidate: Move,
     why: String,
-}
-
-impl BlockedMove {
-    /// Returns an error if the deploy would lose data without this move.
-    fn refusal(&self, allowed_data_losses: &[String]) -> Option<Error> {
-        let Move { from, to, type_name, .. } = &self.candidate;
-        if !has_protected_data(type_name, from, allowed_data_losses) {
-            return None;
-        }
-        let hint = format!("first deploy the app without this move, {}", allow_loss_hint(from));
-        Some(refused(from, to, &self.why).hint(hint))
-    }
 }
 
 /// The stacks of a run, with the moves that have been decided so far.
@@ -460,141 +336,9 @@ impl Mover {
         records.find(|(key, _)| key.stack == *stack && key.region == *region).map(|(_, record)| record)
     }
 
-    /// Finds again, for all stacks, the resources that have left but not arrived.
-    fn update_not_arrived(&mut self) {
-        let by_stack: Vec<_> = self.stacks.iter().map(|stack| self.find_not_arrived(stack)).collect();
-        for (stack, resources) in self.stacks.iter_mut().zip(by_stack) {
-            stack.not_arrived = resources;
-        }
-    }
-
-    /// Returns the resources that have left `stack` and its templates, and that no stack owns now.
-    fn find_not_arrived(&self, stack: &MovingStack) -> Vec<(ResourceAddress, ResourceState)> {
-        let mut resources = Vec::new();
-        for (departure, to) in stack.record.departures() {
-            // The stack still owns a resource that has come back under another id, in a run that died before it could
-            // remove the departure.
-            if stack.template_types.contains_key(departure.address()) || stack.record.owns(&departure.state) {
-                continue;
-            }
-            if !self.has_arrived(&departure.state, &to, &stack.key.region) {
-                resources.push((departure.address().clone(), departure.state));
-            }
-        }
-        resources
-    }
-
-    /// Whether the stack of the location `to` owns a resource. The answer is no if its record was not read.
-    fn has_arrived(&self, state: &ResourceState, to: &ResourceLocation, region: &Region) -> bool {
-        self.record_of(&to.stack, region).is_some_and(|destination| destination.owns(state))
-    }
-
-    /// Returns the errors that refuse the run, whatever the plans of its stacks are. Most are about a resource with
-    /// data that should move but cannot, so that the deploy would delete it or leave it without a stack. The others are
-    /// about the remaining resources of a former stack, and about reused logical ids. `allowed_data_losses` has the
-    /// names of `--allow-data-loss`.
-    pub fn refusals(&self, allowed_data_losses: &[String]) -> Vec<Error> {
-        let mut errors: Vec<Error> =
-            self.ambiguities.iter().filter_map(|ambiguity| ambiguity.refusal(allowed_data_losses)).collect();
-        errors.extend(self.blocked.iter().filter_map(|blocked| blocked.refusal(allowed_data_losses)));
-        errors.extend(
-            self.stacks.iter().flat_map(|stack| refusals_of_interrupted_moves(stack, allowed_data_losses)),
-        );
-        errors.extend(self.rollback_refusals.iter().cloned());
-        errors.extend(self.refusals_of_former_stacks(allowed_data_losses));
-        errors.extend(self.stacks.iter().flat_map(|stack| self.refusals_of_old_ids(stack)));
-        errors
-    }
-
-    /// Refuses to create a resource under the old logical id of an unfinished move. For example, `Api.Table` has
-    /// arrived in `Data`, the record of `Api` still has the departure, and the template of `Api` has a new `Table`. If
-    /// the table has moved back instead, nothing is created, and there is no refusal.
-    fn refusals_of_old_ids(&self, stack: &MovingStack) -> Vec<Error> {
-        if stack.reason.leaves() || stack.repeats_revision() {
-            return Vec::new();
-        }
-
-        let mut errors = Vec::new();
-        for (departure, to) in stack.record.departures() {
-            let old_id = departure.address();
-            let is_id_reused = stack.type_to_create(old_id).is_some();
-            if !is_id_reused || !self.has_arrived(&departure.state, &to, &stack.key.region) {
-                continue;
-            }
-            // A rollback may use the id if it belonged to another resource in the deploy to which the rollback returns.
-            let is_displaced_in_rollback =
-                stack.in_rollback().is_some_and(|restored| restored.is_displaced(old_id, &departure.state));
-            if !is_displaced_in_rollback {
-                errors.push(old_id_in_use(&stack.location(old_id), &to));
-            }
-        }
-        errors
-    }
-
     /// Returns the records after the moves, in the order of the stacks.
     pub fn records(&self) -> impl Iterator<Item = &Record> {
         self.stacks.iter().map(|stack| &stack.record)
-    }
-
-    /// Returns the moves that complete or reverse the interrupted moves of earlier runs.
-    fn moves_to_resume(&self) -> Vec<Move> {
-        let mut moves = Vec::new();
-        for stack in &self.stacks {
-            // For example, the move of `Api.Table` to `Data.Table` was interrupted, and the user has undone it in the
-            // app. The table has arrived, but the template of `Data` lacks it, so it goes back to `Api`.
-            for (id, state) in stack.removed_resources() {
-                if let Some(origin) = self.origin_of_unfinished_move(&state, &stack.key.region) {
-                    self.add_resumed_move(&mut moves, stack, id, &state, &origin);
-                }
-            }
-
-            // If the table has left `Api` but has not arrived, and the template of `Data` has it, the move is
-            // completed.
-            for (departure, to) in stack.record.departures() {
-                self.add_resumed_move(&mut moves, stack, departure.address(), &departure.state, &to);
-            }
-        }
-        moves
-    }
-
-    /// Returns the location from which a resource has come, if its move is unfinished.
-    fn origin_of_unfinished_move(&self, state: &ResourceState, region: &Region) -> Option<ResourceLocation> {
-        if let Some(arrival) = state.arrival() {
-            return Some(arrival.from);
-        }
-
-        // The new stack may be deployed already. The move is unfinished as long as the old stack has the departure.
-        let former = state.former_stack()?;
-        let departures = self.record_of(&former, region)?.departures();
-        let (departure, _) =
-            departures.into_iter().find(|(departure, _)| departure.state.has_same_id(state))?;
-        Some(ResourceLocation::new(&former, departure.address()))
-    }
-
-    /// Adds the move of the resource `id` of `source` to `moves`, if the templates want it at `to` and it can go there.
-    fn add_resumed_move(
-        &self,
-        moves: &mut Vec<Move>,
-        source: &MovingStack,
-        id: &ResourceAddress,
-        state: &ResourceState,
-        to: &ResourceLocation,
-    ) {
-        let region = &source.key.region;
-        // Only a stack of the run can take the resource. Otherwise the move stays unfinished.
-        let Some(target) = self.stack_in_run(region, to) else { return };
-
-        // A departed resource needs no move if it has arrived, or if its old stack wants it back.
-        let has_departed = state.destination().is_some();
-        if has_departed && (target.record.owns(state) || source.template_types.contains_key(id)) {
-            return;
-        }
-
-        let is_destination_taken = moves.iter().any(|moved| moved.to == *to && moved.region == *region);
-        let fits_destination = target.type_to_create(to.address()) == Some(state.type_name());
-        if !is_destination_taken && fits_destination && is_confirmed(state) {
-            moves.push(build_move(source, id, target, to.address(), state));
-        }
     }
 
     /// Returns the stack of the run that a location is in, or `None` for a stack outside of the run.
@@ -681,49 +425,6 @@ impl Mover {
         self.update_not_arrived();
     }
 }
-
-/// Returns an error for each resource with data that has left `stack` in an earlier deploy, and has not arrived.
-fn refusals_of_interrupted_moves(stack: &MovingStack, allowed_data_losses: &[String]) -> Vec<Error> {
-    let mut errors = Vec::new();
-    for (id, state) in &stack.not_arrived {
-        let from = stack.location(id);
-        if !has_protected_data(state.type_name(), &from, allowed_data_losses) {
-            continue;
-        }
-        let Some(to) = state.destination() else { continue };
-
-        let message = format!(
-            "an earlier deploy began to move `{from}` to `{to}`, but did not finish. This deploy does not complete \
-             the move, and could lose the resource"
-        );
-        let hint = format!(
-            "deploy the old and the new stack together, and list the move with `--moves FILE`, {}",
-            allow_loss_hint(&from)
-        );
-        errors.push(Error::new(Code::CannotMove, message).hint(hint));
-    }
-    errors
-}
-
-/// Whether a resource holds data, and `--allow-data-loss` (`allowed_data_losses`) does not name it.
-fn has_protected_data(
-    type_name: &ResourceType,
-    location: &ResourceLocation,
-    allowed_data_losses: &[String],
-) -> bool {
-    holds_data(type_name) && !allowed_data_losses.contains(&location.to_string())
-}
-
-fn allow_loss_hint(from: &ResourceLocation) -> String {
-    format!("or allow the loss of its data with `--allow-data-loss {from}`")
-}
-
-/// Returns the ids of the resources that the template at a path excludes from moves.
-fn excluded_from_moves(path: &StackPath, template: &Template) -> Vec<ResourceAddress> {
-    let marked = template.resources.iter().filter(|(_, resource)| resource.metadata[DO_NOT_REFACTOR] == true);
-    marked.map(|(logical_id, _)| path.join(logical_id)).collect()
-}
-
 /// Whether the resource is known to exist as its state describes it. That is not so if its create has not ended, or if
 /// an attempt to delete the resource or its parent may have removed it.
 fn is_confirmed(state: &ResourceState) -> bool {

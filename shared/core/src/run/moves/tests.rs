@@ -3,6 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::name::Account;
 use crate::references::imported::Imported;
+use crate::run::StackReason;
 use crate::run::documents::config::StackConfig;
 use crate::run::guards::saved_plan::{Basis, SavedPlan, check_bases, requested_id};
 use crate::run::stack::{BoundStack, DeployedTemplates, FoundRecords, StackInputs};
