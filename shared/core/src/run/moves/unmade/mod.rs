@@ -9,17 +9,23 @@
 //! account or region. `reason_to_skip` judges each of the others, by whether its two ends are deployed and in the app.
 //!
 //! A *snapshot* is a resource that captures other resources, as a Lambda version does.
+//!
+//! Start with [`Mover::check_unmade_entries`]. The parts are:
+//!
+//! - `entry` has `reason_to_skip`.
+//! - `meant_source` guesses the source of a misspelled entry.
+
+mod entry;
+mod meant_source;
 
 use std::collections::BTreeMap;
 
 use indexmap::IndexSet;
 
 use super::mapping::{Entry, Mapping, malformed};
-use super::requested::not_in_run;
 use super::{Mover, MovingStack, refused};
-use crate::address::ResourceAddress;
-use crate::error::{Error, Result, nearest};
-use crate::name::{Account, RecordKey, Region, ResourceType};
+use crate::error::{Error, Result};
+use crate::name::{Account, RecordKey, Region};
 use crate::references::abridged;
 use crate::resource_types::snapshot;
 use crate::stack_plan::{Operation, Plan};
@@ -27,15 +33,6 @@ use crate::state::ResourceLocation;
 
 /// How many entries a note names.
 const MAX_LISTED: usize = 5;
-
-/// Whether the app has a location, as far as this run can tell.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum InApp {
-    Yes,
-    No,
-    /// The stack of the location is outside of the run.
-    Unknown,
-}
 
 /// Why an entry needs no move. [`SkipReason::explanation`] explains each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -259,193 +256,5 @@ impl Mover {
             .iter()
             .flat_map(MovingStack::removed_resources)
             .any(|(_, state)| snapshot(state.type_name()).is_none())
-    }
-
-    /// Whether a resource is recorded at a location. For the location of a whole stack, any resource will do.
-    fn is_deployed(&self, region: &Region, location: &ResourceLocation) -> bool {
-        self.record_of(&location.stack, region).is_some_and(|record| match location.address().as_str() {
-            "" => !record.is_empty(),
-            id => record.view(id).is_some(),
-        })
-    }
-
-    fn in_app(&self, region: &Region, location: &ResourceLocation) -> InApp {
-        let Some(stack) = self.stack_in_run(region, location) else { return InApp::Unknown };
-        let is_in_app = match location.address().as_str() {
-            "" => !stack.reason.leaves(),
-            id => stack.template_types.contains_key(id),
-        };
-        if is_in_app { InApp::Yes } else { InApp::No }
-    }
-
-    /// Whether an entry would have moved a resource to a location at which the run now creates one. A snapshot does not
-    /// count.
-    fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
-        let Some(target) = self.stack_in_run(region, to) else { return false };
-        if target.template_types.get(to.address()).is_some_and(|type_name| snapshot(type_name).is_some()) {
-            return false;
-        }
-
-        let may_lose_source = self.is_deployed(region, from) && self.in_app(region, from) != InApp::Yes;
-        let creates_destination = !self.is_deployed(region, to) && self.in_app(region, to) == InApp::Yes;
-        may_lose_source && creates_destination
-    }
-
-    /// Whether the run makes the move of an entry, or renames its stack.
-    fn is_made(&self, region: &Region, entry: &Entry) -> bool {
-        let Entry { from, to } = entry;
-        if self.moves.iter().any(|moved| moved.region == *region && moved.to == *to && moved.from == *from) {
-            return true;
-        }
-        entry.renames_stack()
-            && self.stack_in_run(region, from).is_some_and(|stack| stack.renamed_to.is_some())
-    }
-
-    /// Returns why an entry needs no move, or `None` if there is nothing to report: the run makes the move, or the
-    /// entry names a nested stack whose resources move one by one. Fails if the entry looks like a mistake.
-    fn reason_to_skip(
-        &self,
-        mapping: &Mapping,
-        region: &Region,
-        entry: &Entry,
-    ) -> Result<Option<SkipReason>> {
-        let Entry { from, to } = entry;
-        if self.is_made(region, entry) {
-            return Ok(None);
-        }
-        // A chain of moves may end where it began, as with A to B and then B to A.
-        if from == to {
-            return Ok(Some(SkipReason::Done));
-        }
-
-        let is_source_deployed = self.is_deployed(region, from);
-        let source_in_app = self.in_app(region, from);
-        if entry.renames_stack() && (is_source_deployed || source_in_app == InApp::Yes) {
-            return Err(refused(from, to, "the app still has the old stack")
-                .hint("in the mapping file, write the old stack name first, and the new one second"));
-        }
-
-        // The resource is still on record, although it has left the template. `move_listed` has already moved or
-        // refused all such resources, except snapshots and nested stacks. The resources of a nested stack move one by
-        // one, which needs no note.
-        if is_source_deployed && source_in_app == InApp::No {
-            let state = self.stack_in_run(region, from).and_then(|stack| stack.record.view(from.address()));
-            let is_snapshot = state.is_some_and(|state| snapshot(state.type_name()).is_some());
-            return Ok(is_snapshot.then_some(SkipReason::OutdatedSnapshot));
-        }
-
-        if source_in_app == InApp::Yes {
-            self.check_source_still_in_app(mapping, region, entry)?;
-        }
-        if self.is_deployed(region, to) {
-            return Ok(Some(SkipReason::Done));
-        }
-        // The destination is not deployed, so the move has yet to be made. The checks above have dealt with each
-        // deployed source in a stack of the run. So a source that is deployed here is in a stack outside of the run.
-        if is_source_deployed {
-            return Err(not_in_run(from, to, from, region));
-        }
-
-        match self.probably_meant_source(region, entry) {
-            Some(near) => Err(refused(from, to, "no resource is deployed with the old logical id")
-                .hint(format!("did you mean `{near}`?"))),
-            None => Ok(Some(SkipReason::NotDeployed)),
-        }
-    }
-
-    /// Checks an entry whose old id the templates still have. That is harmless if the move is done and the app uses
-    /// the id again, or if neither id is deployed.
-    fn check_source_still_in_app(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Result<()> {
-        let Entry { from, to } = entry;
-        let is_source_deployed = self.is_deployed(region, from);
-        let is_destination_deployed = self.is_deployed(region, to);
-        if !is_source_deployed && !is_destination_deployed {
-            return Ok(());
-        }
-
-        // A swap has two entries, A to B and B to A, and both resources are deployed.
-        let is_destination_moved_away = mapping.own.iter().any(|other| other.from == *to);
-        if is_source_deployed && is_destination_deployed && is_destination_moved_away {
-            return Err(both_in_use(entry));
-        }
-
-        match self.in_app(region, to) {
-            InApp::No => {
-                let why = "the template has the old id, and not the new one";
-                Err(refused(from, to, why).hint(
-                    "in the mapping file, write the old id first, and the new one second; if you undid the rename in the \
-                     app, remove the move from the file",
-                ))
-            }
-            InApp::Yes | InApp::Unknown if is_destination_deployed => Ok(()),
-            InApp::Yes => {
-                let why = "the template still has the old logical id, as well as the new one";
-                Err(refused(from, to, why).hint(
-                    "deploy the move first, without the old logical id in the app; you can use that id again in the next deploy",
-                ))
-            }
-            InApp::Unknown => Err(not_in_run(from, to, to, region)),
-        }
-    }
-
-    /// Returns the resource that an entry probably means, if no resource is deployed at its source. That is a resource
-    /// which the deploy would delete, and which has a similar id or else the type of the destination.
-    fn probably_meant_source(&self, region: &Region, Entry { from, to }: &Entry) -> Option<ResourceLocation> {
-        // If the run creates nothing at the destination, the entry is stale: its resource was removed or renamed
-        // since.
-        if let Some(target) = self.stack_in_run(region, to)
-            && !target.creates_similar_id(to.address())
-        {
-            return None;
-        }
-
-        let is_whole_stack = from.address().is_empty();
-        if is_whole_stack {
-            return None;
-        }
-
-        let deleted = self.candidates_for_source(region, from);
-        let near = nearest(from.address(), deleted.iter().map(|(location, _)| location.address()));
-        for (location, _) in &deleted {
-            // Users also write the name of the construct, such as `Table` for the logical id `TableCD117FA1`.
-            if near == Some(location.address()) || location.address().starts_with(from.address().as_str()) {
-                return Some(location.clone());
-            }
-        }
-
-        let destination_type = self.stack_in_run(region, to)?.type_to_create(to.address())?;
-        let (location, _) = deleted.into_iter().find(|(_, type_name)| type_name == destination_type)?;
-        Some(location)
-    }
-
-    /// Returns the resources other than snapshots that the deploy would delete from the stack of `from`, each with its
-    /// type. If that stack is unknown, its name may be misspelled too, so all stacks of the region are searched.
-    fn candidates_for_source(
-        &self,
-        region: &Region,
-        from: &ResourceLocation,
-    ) -> Vec<(ResourceLocation, ResourceType)> {
-        let is_source_stack_known = self.record_of(&from.stack, region).is_some();
-        let mut deleted = Vec::new();
-        for stack in self.stacks.iter().filter(|stack| stack.key.region == *region) {
-            if is_source_stack_known && stack.key.stack != from.stack {
-                continue;
-            }
-            for (id, state) in stack.removed_resources() {
-                if snapshot(state.type_name()).is_none() {
-                    deleted.push((stack.location(id), state.type_name().clone()));
-                }
-            }
-        }
-        deleted
-    }
-}
-
-impl MovingStack {
-    /// Whether the run creates a resource whose id begins with `address`, or is spelled nearly like it.
-    fn creates_similar_id(&self, address: &ResourceAddress) -> bool {
-        let new_ids: Vec<&ResourceAddress> =
-            self.template_types.keys().filter(|id| self.type_to_create(id).is_some()).collect();
-        new_ids.iter().any(|id| id.starts_with(address.as_str())) || nearest(address, new_ids).is_some()
     }
 }
