@@ -1,7 +1,8 @@
 //! Decides what a run writes into the [history](crate::revision::history) of each stack, and into the [log](crate::revision::log) of
 //! deploys. A later [rollback](super::rollback) reads both.
 //!
-//! The history has one entry ([`StoredEntry`]) for each run that changed a stack. The log has one [`DeploySummary`](crate::run::documents::deploy_summary::DeploySummary)
+//! The history has one entry ([`StoredEntry`]) for each run that changed a stack. The log has one
+//! [`DeploySummary`](crate::run::documents::deploy_summary::DeploySummary)
 //! for each run, with all its stacks. A *revision* is the templates and settings of a deploy.
 //!
 //! Start with [`StoredEntry::for_stack_plan`]. The parts are:
