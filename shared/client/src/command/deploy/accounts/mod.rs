@@ -8,21 +8,30 @@
 //! For a dry run, the field `shown` of that JSON has the plans of the stacks.
 //!
 //! An `AccountRun` has the stacks of one account. Its `needs` are the accounts that have to be deployed first.
+//!
+//! Start with `Installations::plan`.
+//!
+//! - `connect` assumes the roles.
+//! - `input` gives each account its part of the input.
+
+mod connect;
+mod input;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_client::{Client, Error, Machine, Result};
-use cdkd_core::assembly::input::ALL_STACKS;
+use cdkd_core::Code;
 use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun};
-use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
+use cdkd_core::input::execution::DeployRequest;
 use cdkd_core::name::Account;
 use cdkd_core::render::result::view;
 use cdkd_core::stack_plan::view::StackView;
-use cdkd_core::{Code, NextCommand};
-use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+pub use self::connect::Connections;
+pub use self::input::check_input;
+use self::input::input_for_account;
 use crate::deploy::merge::merge;
 use crate::deploy::request::Upload;
 use crate::screen::follow::{Ended, follow};
@@ -37,45 +46,7 @@ const NO_PLAN_ID: Option<&str> = None;
 /// A client for each account.
 pub struct Installations(BTreeMap<Account, Client>);
 
-/// The result of [`Installations::connect`].
-pub struct Connections {
-    pub reached: Installations,
-    /// The error that names the accounts that have denied access, if there are any. They are missing from `reached`,
-    /// and the caller decides whether that is a failure.
-    pub denial: Option<Error>,
-}
-
 impl Installations {
-    /// Connects to all accounts. `home` is the caller's own client. In the other accounts, the role `cdkd-deployer`
-    /// is assumed. `only_plans` says that the command deploys nothing. If `cdkd-deployer` is denied, such a command
-    /// tries the role `cdkd-planner`.
-    pub async fn connect(
-        home: &Client,
-        accounts: impl IntoIterator<Item = &Account>,
-        role_path: &str,
-        only_plans: bool,
-    ) -> Result<Connections> {
-        let attempts = accounts.into_iter().map(|account| async move {
-            (account.clone(), connect_to_account(home, account, role_path, only_plans).await)
-        });
-
-        let mut clients = BTreeMap::new();
-        let mut denied_accounts = Vec::new();
-        for (account, client) in join_all(attempts).await {
-            match client {
-                Ok(client) => {
-                    clients.insert(account, client);
-                }
-                Err(error) if error.is(Code::AccessDenied) => denied_accounts.push(account.to_string()),
-                Err(error) => return Err(error),
-            }
-        }
-
-        let denial =
-            if denied_accounts.is_empty() { None } else { Some(denial_error(home, &denied_accounts)) };
-        Ok(Connections { reached: Self(clients), denial })
-    }
-
     /// Whether no account besides that of `home` was reached.
     pub fn has_only_account_of(&self, home: &Client) -> bool {
         self.0.keys().all(|account| account.as_str() == home.account)
@@ -204,38 +175,6 @@ impl Installations {
     }
 }
 
-/// Returns `home` for its own account, and otherwise assumes one of cdkd's roles in `account`.
-async fn connect_to_account(
-    home: &Client,
-    account: &Account,
-    role_path: &str,
-    only_plans: bool,
-) -> Result<Client> {
-    if account.as_str() == home.account {
-        return Ok(home.clone());
-    }
-    match Box::pin(home.assume_role(account.as_str(), &format!("{role_path}cdkd-deployer"))).await {
-        Err(error) if only_plans && error.is(Code::AccessDenied) => {
-            Box::pin(home.assume_role(account.as_str(), &format!("{role_path}cdkd-planner"))).await
-        }
-        deployer => deployer,
-    }
-}
-
-fn denial_error(home: &Client, denied_accounts: &[String]) -> Error {
-    let message = format!(
-        "{} may not assume the role `cdkd-deployer` in account {}: cdkd is not installed there in {}, or does not trust you",
-        home.caller,
-        denied_accounts.join(" and "),
-        home.region
-    );
-    Error::with_code(Code::WrongAccount, message).hint(format!(
-        "run {} in that account (also list the accounts that it already trusts), and give yourself `sts:AssumeRole` on its \
-         cdkd roles. To skip that account, name only stacks of this account, with `--exclusively`",
-        NextCommand::install_with_trust(&home.account)
-    ))
-}
-
 fn has_succeeded(ended: &Ended) -> bool {
     ended.error.is_none()
 }
@@ -281,67 +220,6 @@ async fn run_in_dependency_order<T, Work: Future<Output = Result<Ended>>>(
         };
         results.insert(account, ended);
     }
-}
-
-/// Returns the stack in a key such as `STACK:NAME`.
-fn stack_in_key(key: &str) -> &str {
-    key.split_once(':').map_or(key, |(stack, _)| stack)
-}
-
-/// Whether `name` is a stack of the run, or the wildcard that stands for all stacks.
-fn has_stack(run: &AccountRun, name: &str) -> bool {
-    name == ALL_STACKS || run.stacks.iter().any(|stack| stack.is_called(name))
-}
-
-/// Refuses the arguments that cannot be assigned to one account: `--recreate`, a bare logical id in
-/// `--allow-data-loss`, and parameters or resources to adopt for a stack that no account deploys.
-pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
-    if !input.recreate.is_empty() {
-        return Err(Error::with_code(
-            Code::InvalidInput,
-            "`--recreate` works in one account at a time, and this deploy includes several accounts",
-        )
-        .hint("name only the stack of the resource, with `--exclusively`"));
-    }
-    // A name without `.` or `/` is a bare logical id. Each run sees only its own stacks, so none would notice that a
-    // stack in another account has the same logical id.
-    if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/'])) {
-        let message = format!(
-            "`--allow-data-loss {id}` is ambiguous, because several accounts may have a resource with this logical id"
-        );
-        return Err(Error::with_code(Code::InvalidInput, message)
-            .hint(format!("write `STACK.{id}`, or its construct path")));
-    }
-    let adoption_keys = match &input.adopt {
-        Some(Adoption::Resources(resources)) => resources.keys().collect(),
-        _ => Vec::new(),
-    };
-    let mut mentioned_stacks = input.parameters.keys().chain(adoption_keys).map(|key| stack_in_key(key));
-    if let Some(name) = mentioned_stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))) {
-        let message = format!(
-            "parameters or resources to adopt are given for stack `{name}`, which is not part of this deploy"
-        );
-        return Err(Error::with_code(Code::UnknownParameter, message)
-            .hint("correct the stack name in `--parameter` or `--adopt`, or add that stack to the deploy"));
-    }
-    Ok(())
-}
-
-/// Returns the part of an input that belongs to one account, so that no account sees the parameter values of another.
-fn input_for_account(run: &AccountRun, whole_input: &StartDeploy) -> StartDeploy {
-    let keep_own_stacks =
-        |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_in_key(key)));
-    let mut input = whole_input.clone();
-    input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
-    // `cdkdctl` has selected the stacks already, so the run usually must add none. The exception is `adds_exporters`.
-    // For example, `Api` imports an export of the unselected stack `Data`. Only the run can see whether that export is
-    // deployed, and it adds `Data` if not.
-    input.options.exclusively = !run.adds_exporters;
-    keep_own_stacks(&mut input.parameters);
-    if let Some(Adoption::Resources(resources)) = &mut input.adopt {
-        keep_own_stacks(resources);
-    }
-    input
 }
 
 /// Says in the result of a dry run which stacks are included only as dependencies.
