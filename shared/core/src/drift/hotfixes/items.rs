@@ -1,4 +1,4 @@
-//! Narrows the search for overwritten manual changes (*hotfixes*) in `mod.rs` to the list items that an update really
+//! Narrows the search for overwritten manual changes (*hotfixes*) in `overwrites` to the list items that an update really
 //! writes.
 //!
 //! An update does not send tags and some other lists as a whole. For example, it keeps a tag that somebody has added in

@@ -1,5 +1,8 @@
+use serde_json::json;
+
 use super::*;
 use crate::name::RecordKey;
+use crate::stack_plan::view::hotfixes::{Hotfixes, Overwrite};
 use crate::state::Record;
 
 const FUNCTION: &str = "AWS::Lambda::Function";

@@ -1,31 +1,27 @@
 //! The result of a drift check: which resources differ from what was deployed, and what could not be compared.
 //!
-//! The check produces one [`CheckedStack`] per stack. [`Report`] presents them in three forms: a JSON document, a text
-//! for people, and the short response of the Step Functions execution, which also decides whether the execution fails.
+//! The check produces one [`CheckedStack`] per stack. Start with [`Report`], which counts their findings and presents
+//! them as a JSON document. Its other two forms are in the parts:
+//!
+//! - `response` builds the short response of the Step Functions execution.
+//! - `text` writes the text for people.
+
+mod response;
+mod text;
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 pub use super::not_compared::NotCompared;
-use super::not_compared::summary;
-use super::rotation::references_in;
 use crate::address::ResourceAddress;
-use crate::error::{Cause, Code, Error, Result};
-use crate::input::with_warnings;
+use crate::error::{Cause, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::next_command::NextCommand;
-use crate::references::abridged;
-use crate::run::documents::first_items;
 use crate::stack_plan::live::compare::{Difference, Differences};
-use crate::stack_plan::live::shown::HIDDEN;
-use crate::text::{one_line, several};
-use crate::value::MASK;
 
 /// How many stacks the response of an execution lists. The report has all.
 const MAX_LISTED_STACKS: usize = 20;
-/// How many resources and properties the text lists as not compared.
-const MAX_NOT_COMPARED_LINES: usize = 50;
 
 /// A resource that is not as it was deployed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -194,285 +190,13 @@ impl Report {
         let stacks: Vec<&CheckedStack> = self.stacks.iter().filter(|stack| stack.has_findings()).collect();
         json!({ "execution": execution, "counts": self.counts(), "stacks": stacks, "warnings": self.warnings })
     }
-
-    /// Returns the response of the execution. `report_key` and `text_key` are the keys of the documents in the runs
-    /// bucket. If the execution has to fail, the error carries the response in its detail `answer`.
-    ///
-    /// # Errors
-    /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has drifted and `fail_on_drift` is
-    /// true. With `fail_on_drift`, a busy stack or a resource that could not be read makes the check incomplete, too.
-    pub fn respond(&self, fail_on_drift: bool, report_key: &str, text_key: &str) -> Result<Value> {
-        let response = self.build_response(report_key, text_key);
-        match self.check_outcome(fail_on_drift) {
-            Ok(()) => Ok(response),
-            Err(error) => Err(error.detail("answer", response)),
-        }
-    }
-
-    fn build_response(&self, report_key: &str, text_key: &str) -> Value {
-        let drifted_stacks = self.drifted_stacks();
-        let mut listed_stacks = Vec::new();
-        for stack in drifted_stacks.iter().take(MAX_LISTED_STACKS) {
-            let count = stack.changed.iter().filter(|change| change.has_drifted()).count();
-            listed_stacks.push(json!({
-                "stack": stack.key.stack,
-                "region": stack.key.region,
-                "resources": count,
-                "accepted": stack.accepted,
-            }));
-        }
-
-        let outcome = if drifted_stacks.is_empty() { "same" } else { "changed" };
-        let response = json!({
-            "outcome": outcome,
-            "counts": self.counts(),
-            "stacks": listed_stacks,
-            "report": report_key,
-            "text": text_key,
-        });
-        with_warnings(response, &first_items(&self.warnings))
-    }
-
-    /// Fails with the first reason for which the execution has to fail.
-    fn check_outcome(&self, fail_on_drift: bool) -> Result<()> {
-        self.require_no_failed_stack()?;
-        if fail_on_drift {
-            self.require_no_drift()?;
-            self.require_no_unreadable_resource()?;
-            self.require_no_busy_stack()?;
-        }
-        Ok(())
-    }
-
-    fn require_no_failed_stack(&self) -> Result<()> {
-        let mut stack_errors = Vec::new();
-        for stack in &self.stacks {
-            if let Some(error) = &stack.error {
-                stack_errors.push(format!("{}: {}", stack.key, error.message));
-            }
-        }
-        if stack_errors.is_empty() {
-            return Ok(());
-        }
-
-        let stacks = several(stack_errors.len(), "stack");
-        let message = format!("{stacks} could not be checked: {}", abridged(&stack_errors, 5, "; "));
-        Err(Error::new(Code::DriftCheckIncomplete, message)
-            .hint("all other stacks were checked; resolve the cause, and run the check again"))
-    }
-
-    fn require_no_drift(&self) -> Result<()> {
-        let drifted_stacks = self.drifted_stacks();
-        if drifted_stacks.is_empty() {
-            return Ok(());
-        }
-
-        let names: Vec<String> = drifted_stacks.iter().map(|stack| stack.key.to_string()).collect();
-        let resources = several(self.drifted(), "resource");
-        let message = format!("drift was found in {resources} of {}", abridged(&names, 5, ", "));
-        let drift_command =
-            NextCommand::drift(drifted_stacks.iter().take(MAX_LISTED_STACKS).map(|stack| &stack.key));
-        let hint = format!("{drift_command} shows the changes; add `--revert` to undo them");
-        Err(Error::new(Code::DriftFound, message).hint(hint))
-    }
-
-    fn require_no_unreadable_resource(&self) -> Result<()> {
-        let unreadable: Vec<String> = self
-            .not_compared()
-            .filter(|(_, entry)| entry.unreadable)
-            .map(|(key, entry)| format!("`{}` of {key}: {}", entry.resource, entry.reason))
-            .collect();
-        if unreadable.is_empty() {
-            return Ok(());
-        }
-
-        let resources = several(unreadable.len(), "resource");
-        let message = format!(
-            "{resources} could not be read, and may have drifted: {}",
-            abridged(&unreadable, 3, "; ")
-        );
-        Err(Error::new(Code::DriftCheckIncomplete, message).hint(
-            "if access was denied, give the role in the error permission to read these resources; then run the \
-             check again",
-        ))
-    }
-
-    fn require_no_busy_stack(&self) -> Result<()> {
-        let busy: Vec<String> =
-            self.stacks.iter().filter(|stack| stack.busy).map(|stack| stack.key.to_string()).collect();
-        if busy.is_empty() {
-            return Ok(());
-        }
-
-        let message = format!(
-            "{} could not be checked for drift, because a deploy or destroy was in progress",
-            abridged(&busy, 5, ", ")
-        );
-        Err(Error::new(Code::DriftCheckIncomplete, message)
-            .hint("run the check again when that has finished"))
-    }
-
-    /// Returns the report as a text for people.
-    pub fn text(&self) -> String {
-        let mut out = String::new();
-        let compared = several(self.compared(), "resource");
-        let headline = match self.drifted() {
-            0 => format!("No drift was found in {compared}."),
-            drifted => format!("Drift was found in {drifted} of {compared}."),
-        };
-        write_line(&mut out, 0, &headline);
-
-        // "No drift" always comes with the limits of the check.
-        let has_omissions = self.not_compared().next().is_some();
-        if self.drifted() == 0 || has_omissions {
-            self.write_not_compared(&mut out);
-        }
-
-        for stack in &self.stacks {
-            stack.write_text(&mut out);
-        }
-        for warning in &self.warnings {
-            write_line(&mut out, 0, &format!("Warning: {warning}"));
-        }
-
-        if out.contains(HIDDEN) {
-            write_paragraph(&mut out, &format!("{HIDDEN} stands for values that may be secrets."));
-        }
-        out
-    }
-
-    fn write_not_compared(&self, out: &mut String) {
-        write_line(out, 0, &summary(self.resources_not_compared(), self.properties_not_compared()));
-
-        // A failed read comes first, because somebody can do something about it.
-        let mut entries: Vec<_> = self.not_compared().collect();
-        entries.sort_by_key(|(_, entry)| !entry.unreadable);
-        for (key, entry) in entries.iter().take(MAX_NOT_COMPARED_LINES) {
-            write_line(out, 2, &entry.describe(key));
-        }
-        if entries.len() > MAX_NOT_COMPARED_LINES {
-            let unlisted = entries.len() - MAX_NOT_COMPARED_LINES;
-            write_line(out, 2, &format!("and {unlisted} more, which `--json` lists"));
-        }
-    }
-}
-
-impl CheckedStack {
-    fn write_text(&self, out: &mut String) {
-        self.write_status(out);
-
-        if !self.changed.is_empty() {
-            self.write_heading_of_changes(out);
-        }
-        for resource in &self.changed {
-            resource.write_text(out);
-        }
-
-        if !self.consumers.is_empty() {
-            let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
-            let names = abridged(&names, MAX_LISTED_STACKS, ", ");
-            write_line(out, 2, &format!("Stacks that import from this one: {names}"));
-        }
-    }
-
-    /// Writes why the stack was not checked, or that the next deploy reverts what an earlier check has found.
-    fn write_status(&self, out: &mut String) {
-        if let Some(error) = &self.error {
-            write_paragraph(out, &format!("{} could not be checked: {}", self.key, error.message));
-        }
-        if self.busy {
-            write_paragraph(
-                out,
-                &format!(
-                    "{} was not compared, because a deploy or destroy was in progress; check it again afterwards",
-                    self.key
-                ),
-            );
-        }
-        if self.accepted_earlier && !self.accepted {
-            let note = "an earlier drift check found manual changes and saved them in cdkd's state, so the next \
-             deploy undoes them; to keep one, write it into the app first";
-            write_paragraph(out, &format!("{}: {note}", self.key));
-        }
-    }
-
-    fn write_heading_of_changes(&self, out: &mut String) {
-        let will_be_undone = self.accepted && self.has_drifted();
-        let note = if will_be_undone {
-            ": the drift is now saved in cdkd's state, so the next deploy undoes these changes; to keep \
-             one, write it into the app first"
-        } else {
-            ""
-        };
-        write_paragraph(out, &format!("{}{note}", self.key));
-    }
-}
-
-impl ChangedResource {
-    fn write_text(&self, out: &mut String) {
-        let name = self.path.as_ref().unwrap_or(&self.resource);
-        let deleted = if self.deleted { " does not exist any more" } else { "" };
-        write_line(out, 2, &format!("{name} ({}){deleted}", self.r#type));
-        write_differences(out, 4, &self.differences.deployed);
-
-        if !self.undeliverable.is_empty() {
-            write_line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
-            write_differences(out, 6, &self.undeliverable);
-        }
-        if !self.differences.others.is_empty() {
-            write_line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
-            write_differences(out, 6, &self.differences.others);
-        }
-    }
-}
-
-fn write_differences(out: &mut String, indent: usize, differences: &[Difference]) {
-    for difference in differences {
-        write_line(out, indent, &describe(difference));
-    }
-}
-
-/// Writes a text without breaking it, so that a log can be searched.
-fn write_line(out: &mut String, indent: usize, text: &str) {
-    out.extend([" ".repeat(indent).as_str(), one_line(text).trim_end(), "\n"]);
-}
-
-/// Writes a text after an empty line.
-fn write_paragraph(out: &mut String, text: &str) {
-    write_line(out, 0, "");
-    write_line(out, 0, text);
-}
-
-/// Returns the line of the report for one difference.
-fn describe(difference: &Difference) -> String {
-    let property = &difference.property;
-    // The secret behind a dynamic reference has a new value, which the resource has not got (see `rotation.rs`).
-    if let Some(references) = references_in(difference) {
-        return format!("{property}: does not have the current value of {references}");
-    }
-
-    match (&difference.before, &difference.now) {
-        // Neither side can be shown. `MASK` stands for a deployed secret, and `HIDDEN` for a live text that may be one.
-        (Some(before), Some(now)) if before == MASK && now == HIDDEN => {
-            format!("{property}: differs {HIDDEN}")
-        }
-        (Some(before), Some(now)) => format!("{property}: {} → {}", unquoted(before), unquoted(now)),
-        (Some(before), None) => format!("{property}: {} is gone", unquoted(before)),
-        (None, now) => format!("{property}: {} is new", unquoted(now.as_ref().unwrap_or(&Value::Null))),
-    }
-}
-
-/// Returns a string as it is, and any other value as JSON.
-fn unquoted(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        _ => value.to_string(),
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Code;
+    use crate::stack_plan::live::shown::HIDDEN;
 
     fn stack(name: &str) -> CheckedStack {
         CheckedStack { compared: 3, ..CheckedStack::new(RecordKey::parse(name, "eu-west-1").unwrap()) }
