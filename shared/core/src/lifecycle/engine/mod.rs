@@ -1,33 +1,36 @@
 //! Defines [`Engine`], which carries out steps on one stack during one Lambda invocation. The other files of
 //! `lifecycle` add methods to it.
 //!
-//! This file has what the concurrent steps share: the state record and its journal, the time budget, and locks on
-//! physical resources. Several entries of the record can stand for one physical resource, so the locks use its
-//! [`ResourceIdentity`], not a logical id.
+//! This module has what the concurrent steps share: the state record and its journal, the time budget, and locks on
+//! physical resources.
+//!
+//! - `identities` finds the entries of the record for a physical resource, and locks it.
+//! - `other_stacks` finds another stack that has a physical resource on record.
 
-use std::cell::{Cell, Ref, RefCell, RefMut};
+mod identities;
+mod other_stacks;
+
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::channel::mpsc::UnboundedSender;
-use futures::lock::{Mutex, OwnedMutexGuard};
+use futures::lock::Mutex;
 
+use self::identities::add_to_index;
+pub(super) use self::identities::{Locked, affected_identities};
 use super::between_stacks::early::Interrupt;
-use super::calls::MAX_READ_TRIES;
 use super::host::{Host, Reach};
 use super::recovery::give_up::GivingUp;
 use super::step_log::StepLog;
 use crate::address::ResourceAddress;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::name::{PhysicalId, RecordKey};
 use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
-use crate::protocol::recorded::{RecordedResource, all_recorded};
+use crate::protocol::recorded::RecordedResource;
 use crate::provider::{self, Open, Routing};
-use crate::resource_types::facts;
-use crate::safeguard::Safeguard;
-use crate::schedule::backoff;
 use crate::stack_plan::identity::{self, PhysicalResource, ResourceIdentity};
 use crate::state::{Change, Record, ResourceState};
 use crate::timestamp::Timestamp;
@@ -83,24 +86,6 @@ pub struct Engine<'h> {
     /// A cache of the physical resources of other stacks, each with its stack.
     owners_in_other_stacks: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
 }
-
-/// Returns the physical resources that one resource state has, or is about to have. `Engine::identities_of` does the
-/// same for all entries of a logical id.
-pub(super) fn affected_identities(
-    address: &ResourceAddress,
-    state: &ResourceState,
-) -> BTreeSet<ResourceIdentity> {
-    // The properties can identify a resource before its create, when the state has no physical id yet.
-    let described = identity::described(state.type_name(), state.properties());
-    let mut identities: BTreeSet<_> = described.into_iter().map(|physical| physical.identity).collect();
-    if !state.id().is_empty() {
-        identities.extend(identity::identities(address, state));
-    }
-    identities
-}
-
-/// Locks on some physical resources, which are released on drop.
-pub(super) type Locked = Vec<OwnedMutexGuard<()>>;
 
 impl<'h> Engine<'h> {
     /// Creates an engine that continues from the journal which earlier invocations have left.
@@ -255,141 +240,6 @@ impl<'h> Engine<'h> {
             }
         }
         Ok(())
-    }
-
-    /// Returns the index, and builds it if this is its first use.
-    fn index(&self) -> RefMut<'_, HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>> {
-        RefMut::map(self.index.borrow_mut(), |index| index.get_or_insert_with(|| build_index(&self.record())))
-    }
-
-    /// Adds a resource state to the index, because a rollback may write it to the record again.
-    pub(super) fn index_state(&self, address: &ResourceAddress, state: &ResourceState) {
-        add_to_index(&mut self.index(), address, state);
-    }
-
-    /// Returns the entries of the record that stand for a physical resource, apart from `excluded`. The remains of
-    /// failed creates, and resources that have moved to another stack, are left out.
-    pub(super) fn other_entries_for(
-        &self,
-        identity: &ResourceIdentity,
-        excluded: &RecordedResource,
-    ) -> Vec<RecordedResource> {
-        let index = self.index();
-        let Some(addresses) = index.get(identity) else { return Vec::new() };
-
-        let mut entries = Vec::new();
-        for recorded in addresses.iter().flat_map(|address| self.resources_of(address)) {
-            let is_tainted_or_moved = recorded.taint().is_some() || recorded.state.destination().is_some();
-            if recorded.is(excluded) || is_tainted_or_moved {
-                continue;
-            }
-
-            // The index also has the logical ids that no longer refer to the physical resource.
-            if identity::identities(&recorded.address, &recorded.state).contains(identity) {
-                entries.push(recorded);
-            }
-        }
-        entries
-    }
-
-    /// Returns another stack that has a physical resource on record. `reach` says which stacks are searched. Their
-    /// records are read once per invocation and `reach`.
-    pub(super) async fn other_owner(
-        &self,
-        identity: &ResourceIdentity,
-        reach: Reach,
-    ) -> Result<Option<RecordKey>> {
-        let mut cache = self.owners_in_other_stacks.lock().await;
-        if let Some(owner_by_identity) = cache.get(&reach) {
-            return Ok(owner_by_identity.get(identity).cloned());
-        }
-
-        let mut owner_by_identity: BTreeMap<ResourceIdentity, RecordKey> = BTreeMap::new();
-        let mut visit = |key: &RecordKey, record: &Record| {
-            for physical in certainly_owned_identities(record) {
-                // The same name in another region is another resource, unless it belongs to IAM, which is global.
-                if physical.is_global() || key.region == self.key().region {
-                    owner_by_identity.insert(physical, key.clone());
-                }
-            }
-        };
-
-        // A failure would fail the delete, and with it a rollback. So the records are read again if S3 was unavailable.
-        let mut tries = 1;
-        while let Err(error) = self.host.other_stacks(reach, &mut visit).await {
-            if error.kind() != Kind::Retryable || tries == MAX_READ_TRIES {
-                return Err(error);
-            }
-            let jitter = true;
-            self.sleep_within_budget(backoff(tries), jitter).await;
-            tries += 1;
-        }
-
-        let owner = owner_by_identity.get(identity).cloned();
-        cache.insert(reach, owner_by_identity);
-        Ok(owner)
-    }
-
-    /// Waits until no other step works on these physical resources. The locks are taken in sorted order, which prevents
-    /// deadlocks.
-    pub(super) async fn lock(&self, identities: &BTreeSet<ResourceIdentity>) -> Locked {
-        let mut locked = Vec::new();
-        if Safeguard::LockIdentities.is_on() {
-            for identity in identities {
-                let lock = Arc::clone(self.locks.borrow_mut().entry(identity.clone()).or_default());
-                locked.push(lock.lock_owned().await);
-            }
-        }
-        locked
-    }
-
-    /// Returns the physical resources that a step for a logical id may write: those of its current resource and of its
-    /// pending deletes.
-    ///
-    /// They include the items of an `embedded` list, which can also be resources of their own. For example, an update
-    /// of a role writes all of its `Policies` back as it has read them, also those that an `AWS::IAM::Policy` has
-    /// added.
-    pub(super) fn identities_of(&self, address: &ResourceAddress) -> BTreeSet<ResourceIdentity> {
-        let mut identities = BTreeSet::new();
-        for RecordedResource { state, .. } in self.resources_of(address) {
-            identities.extend(affected_identities(address, &state));
-            if let Some(embedded) = &facts(state.type_name()).identity.embedded {
-                let is_item = |identity: &&ResourceIdentity| {
-                    identity.kind == embedded.type_name && identity.belongs_to(&state)
-                };
-                identities.extend(self.index().keys().filter(is_item).cloned());
-            }
-        }
-        identities
-    }
-}
-
-/// Returns the physical resources of a record, without those that may be gone and the remains of failed creates.
-fn certainly_owned_identities(record: &Record) -> Vec<ResourceIdentity> {
-    let mut identities = Vec::new();
-    for recorded in all_recorded(record) {
-        if !recorded.state.is_doubtful() && recorded.taint().is_none() {
-            identities.extend(identity::identities(&recorded.address, &recorded.state));
-        }
-    }
-    identities
-}
-
-fn build_index(record: &Record) -> HashMap<ResourceIdentity, BTreeSet<ResourceAddress>> {
-    let mut index = HashMap::new();
-    for recorded in all_recorded(record) {
-        add_to_index(&mut index, &recorded.address, &recorded.state);
-    }
-    index
-}
-
-fn add_to_index(
-    index: &mut HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>,
-    address: &ResourceAddress,
-    state: &ResourceState,
-) {
-    for identity in identity::identities(address, state) {
-        index.entry(identity).or_default().insert(address.to_owned());
     }
 }
 

@@ -3,42 +3,36 @@
 //! [`Deploy::create`] chooses between a new resource and the reuse of an earlier one, and generates the name.
 //! [`Engine::create`] builds the request. [`Engine::send_create`] checks that the name is free, and sends the request.
 //!
-//! In this file, `old` is the resource that the new one replaces. `changes_on_success` are changes of the record that are stored
+//! Throughout, `old` is the resource that the new one replaces. `changes_on_success` are changes of the record that are stored
 //! together with the new resource. They turn `old` into a *pending delete*, which stays in the record until the
 //! clean-up.
 //!
-//! A failed create may leave a resource behind, and AWS may report the identifier of somebody else's resource for it.
-//! So before the call, cdkd looks for proof that no resource has the name, and stores it in `Request::unused_name`.
-//! The proof is a newly generated name, a read that has found nothing, or a new id of a dependency in the request.
-//! `new_ids` lists the generated name and the generated ids of the dependencies that this run has created.
-//!
 //! An *opaque* provider is CloudFormation or the handler of a custom resource, whose calls to AWS cdkd does not see. A *child* is a
 //! resource that belongs to an API or to the policy of a function (see `direct_calls::children`).
+//!
+//! - `new_state` builds the state of a new resource, and generates its name.
+//! - `vacancy` checks that the name is free.
 
-use serde_json::{Value, json};
+mod new_state;
+mod vacancy;
+
+use serde_json::json;
 
 use super::apply::Deploy;
 use super::engine::{Engine, return_if_unfinished};
 use super::target::Target;
-use crate::address::ResourceAddress;
 use crate::direct_calls::{self, Operation};
-use crate::error::{Code, Error, Result};
+use crate::error::Result;
 use crate::input::options::Wait;
-use crate::json::strings;
-use crate::name::{PhysicalId, ResourceType};
-use crate::protocol::call::{End, Request, failed_call};
-use crate::protocol::recorded::{RecordedResource, put};
+use crate::name::PhysicalId;
+use crate::protocol::call::{End, Request};
+use crate::protocol::recorded::put;
 use crate::provider::ProviderKind;
-use crate::references::extract::digest;
 use crate::run::steps::apply::ends_invocation;
-use crate::safeguard::Safeguard;
-use crate::schema::{self, NameSeed};
-use crate::stack_plan::identity::{self, Described, ResourceIdentity};
-use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
-use crate::stack_plan::removal::leftovers::needs_consent;
+use crate::stack_plan::identity::Described;
 use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::stack_plan::{self, Step};
-use crate::state::{Change, DeletionPolicy, FormerName, Origin, ProvisionedBy, ResourceState};
+use crate::state::{Change, DeletionPolicy, ProvisionedBy, ResourceState};
 
 /// The name that a resource gets if its template has none.
 pub(super) enum Name {
@@ -136,119 +130,6 @@ impl Deploy<'_> {
         // this run does not try again. It is reused only if the plan has a delete step for it.
         self.plan.spared_leftovers.has(target.address, state)
             && self.plan.delete_of(target.address, state).is_none()
-    }
-
-    /// Returns the state to record for a new resource, and its name if cdkd has to generate one.
-    fn new_state_and_name(
-        &self,
-        step: &Step,
-        target: &Target<'_>,
-        old: Option<&ResourceState>,
-    ) -> Result<(ResourceState, Option<Name>)> {
-        let engine = self.engine;
-        let nonce = engine.nonce_of_run();
-        let generation = self.next_generation(target);
-        let (path, logical_id) = target.address.parts();
-        let stack = self.tree.stack(&path)?;
-
-        // The nonce of the run goes into the name, so that the name is never that of a retained resource.
-        let seed = NameSeed {
-            account: &engine.settings.routing.account,
-            region: &stack.key.region,
-            stack: &stack.key.stack,
-            salt: if Safeguard::FreshNames.is_on() { nonce } else { "" },
-            logical_id: &logical_id.parse()?,
-            generation,
-        };
-        let is_first_generation = generation == 0;
-        let former_name = self.former_name(step, target, old, is_first_generation);
-        let name = match (schema::physical_name(&target.schema, &seed, &target.desired), former_name) {
-            // The template names the resource, or the type has no name that cdkd could set.
-            (None, _) => None,
-            (Some(_), Some(former_name)) => Some(Name::Former(former_name)),
-            (Some((_, new_name)), None) => Some(Name::New(new_name)),
-        };
-
-        let no_id_yet = "";
-        let mut state = target.state_after(&ResourceState::new(target.type_name(), no_id_yet));
-        state.set_generation(generation);
-
-        // A stack policy protects a logical id, whichever resource has it.
-        state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
-
-        // A rollback has to recognize a resource after later updates (`identity_of`), but an update may change the
-        // physical id of a custom resource, for example. So its origin gets a digest that stays the same. The resources
-        // of Cloud Control and of direct calls (`can_import`) get no digest here.
-        let identifying_digest = if target.provider_of_type.can_import() {
-            None
-        } else {
-            Some(digest(&json!([nonce, stack.key.stack, logical_id, generation])))
-        };
-        state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark: identifying_digest }));
-
-        // A snapshot, such as a Lambda version, stores a digest of what it captures.
-        self.set_source_digests(target, &mut state);
-        // Of several API deployments for one stage, the newest gets the highest rank, because the stage serves it.
-        engine.outrank_deployments(&mut state);
-        // A type that cdkd splits into parts, such as `AWS::IAM::Policy`, gets no physical id from AWS.
-        if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
-            state.set_physical_id(PhysicalId::borrowed(&physical_id));
-        }
-        Ok((state, name))
-    }
-
-    /// Returns the generation of the next resource of a logical id. The first one has 0, and each successor one more.
-    fn next_generation(&self, target: &Target<'_>) -> u64 {
-        let mut lowest_unused = 0;
-
-        for recorded in self.engine.resources_of(target.address) {
-            // The failed create of an `AWS::IAM::Policy` leaves a tainted entry of another type, for one inline policy.
-            // That entry is only a part, and no generation of this logical id.
-            let is_tainted_part =
-                recorded.taint().is_some() && recorded.state.type_name() != target.type_name();
-            if !is_tainted_part {
-                lowest_unused = lowest_unused.max(recorded.state.generation() + 1);
-            }
-        }
-
-        // The plan counts too, because an old resource that was deleted first is no longer on record.
-        for step in self.plan.steps().filter(|step| step.address == target.address) {
-            if let Some(before) = &step.before {
-                lowest_unused = lowest_unused.max(before.generation() + 1);
-            }
-        }
-        lowest_unused
-    }
-
-    /// Returns the generated name of the previous resource of a logical id, if that resource is gone. `is_first_generation` says
-    /// that the new resource has generation 0.
-    fn former_name(
-        &self,
-        step: &Step,
-        target: &Target<'_>,
-        old: Option<&ResourceState>,
-        is_first_generation: bool,
-    ) -> Option<String> {
-        // The plan has seen a previous resource, but there is no `old`. So this run has deleted it, or has found that
-        // it is gone.
-        if old.is_none()
-            && let Some(before) = &step.before
-            && before.type_name() == target.type_name()
-            && let Some(name) = before.generated_name()
-        {
-            return Some(name);
-        }
-
-        // Otherwise an earlier run may have taken the resource off the record, and have stored its name in
-        // `former_names`. That name is used only if neither the record nor the plan has another generation.
-        if !is_first_generation {
-            return None;
-        }
-        let deploy = self.engine.record().deploy()?;
-        match deploy.former_name(target.address)? {
-            FormerName::Generated { type_name, name } if type_name == *target.type_name() => Some(name),
-            FormerName::Generated { .. } | FormerName::Given(_) => None,
-        }
     }
 }
 
@@ -407,155 +288,4 @@ impl Engine<'_> {
             Ok(Some(_)) | Err(_) => Ok(ProviderKind::CloudControl),
         }
     }
-
-    /// Deletes the *tainted* resources (the remains of failed creates) that may have the name which a create needs.
-    /// `wanted` is `None` if the identity is known only after the create.
-    async fn delete_colliding_tainted(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
-        let mut tainted = self.pending_deletes();
-        tainted.retain(|entry| is_colliding_tainted(entry, request, wanted));
-
-        for entry in tainted {
-            match self.delete_tainted_if_owned(&entry).await {
-                Err(error)
-                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&entry.address) =>
-                {
-                    // The delete was refused, and no call of it is open. If the identity of the new resource is known
-                    // (`wanted`), the name certainly collides, so the create fails. Otherwise the create is tried, and
-                    // the delete is left to the clean-up.
-                    if wanted.is_some() {
-                        return Err(error.hint(
-                            "a failed create in an earlier deploy left this resource in AWS. cdkd tried \
-                             to delete it, because the new resource needs the same name. Delete it \
-                             yourself, or give the new resource another name in the app; then deploy \
-                             again",
-                        ));
-                    }
-                }
-                end => return_if_unfinished!(end?),
-            }
-        }
-        Ok(End::Done)
-    }
-
-    /// Returns the first id in the `body` of a create that nobody outside of this stack can have used: one of
-    /// `new_ids`, or an [unpublished](Self::unpublished_ids) one.
-    fn new_id_in_body(
-        &self,
-        body: &Value,
-        new_ids: &[PhysicalId],
-        state: &ResourceState,
-    ) -> Option<PhysicalId> {
-        let unpublished_ids = self.unpublished_ids(state);
-        let mut candidates = new_ids.iter().chain(&unpublished_ids);
-        candidates.find(|id| strings(body).any(|text| text == *id)).cloned()
-    }
-
-    /// Returns the generated ids of a resource's dependencies, if earlier runs have created them but no deploy of the
-    /// stack has succeeded yet. No other stack can know these ids.
-    fn unpublished_ids(&self, state: &ResourceState) -> Vec<PhysicalId> {
-        let record = self.record();
-        if !record.is_new() {
-            return Vec::new();
-        }
-
-        let mut ids = Vec::new();
-        for dependency in state.depends_on().filter_map(|address| record.view(address)) {
-            let is_created_here = matches!(dependency.origin(), Some(Origin::Create { .. }))
-                && dependency.former_stack().is_none();
-            if is_created_here && has_generated_id(dependency) {
-                ids.push(dependency.id().clone());
-            }
-        }
-        ids
-    }
-
-    /// Checks that a create would not overwrite a resource or collide with one, and fails if it would. `true` means
-    /// that a read has proven the name to be free. `false` means that there is no proof either way, and the create may
-    /// still be sent.
-    pub(super) async fn check_vacancy(
-        &self,
-        address: &ResourceAddress,
-        wanted: &Described,
-        provider: ProviderKind,
-        state: &ResourceState,
-    ) -> Result<bool> {
-        let Described { identity, type_name, identifier, properties } = wanted;
-        let schema = schema::lookup(type_name).unwrap_or_default();
-        // Some creates do not refuse an existing resource. `PutRolePolicy`, for example, overwrites an inline policy.
-        // cdkd has an existence check for these types.
-        let create_would_overwrite = direct_calls::has_existence_check(type_name);
-
-        if !Safeguard::CheckBeforeCreate.is_on() {
-            return Ok(false);
-        }
-
-        // Two stacks could both find the name free. The name is reserved first if the second create would overwrite the
-        // first, or if no tag would tell later which stack owns the resource.
-        let needs_reservation = create_would_overwrite || !can_be_marked(&schema, properties);
-        if needs_reservation && !self.host.claim(identity, create_would_overwrite).await? {
-            return Err(self.name_is_taken(address, identity, "another stack is creating it"));
-        }
-
-        let exists = if create_would_overwrite {
-            self.find_existing(type_name, properties).await?.is_some()
-        } else if provider.refuses_duplicates()
-            && let Some(identifier) = identifier
-        {
-            // Cloud Control refuses to create what exists, so the create is safe even if this read fails.
-            let Ok(found) = self.read(state, type_name, identifier).await else { return Ok(false) };
-            found.is_some()
-        } else {
-            return Ok(false);
-        };
-
-        // A type without a name may be a setting of an account or of another resource. AWS may return such a setting
-        // even if nobody has set it. So finding the setting proves nothing, and Cloud Control decides whether it is
-        // taken.
-        let is_read_conclusive = create_would_overwrite || schema.name.is_some();
-        if exists && is_read_conclusive {
-            return Err(self.name_is_taken(address, identity, "it already exists"));
-        }
-        Ok(!exists)
-    }
-
-    /// Returns the identifier of the existing resource that a direct create with these properties would overwrite,
-    /// collide with or return. Returns `None` if there is none.
-    pub(super) async fn find_existing(
-        &self,
-        type_name: &ResourceType,
-        properties: &Value,
-    ) -> Result<Option<PhysicalId>> {
-        self.read_with_retries(|| {
-            self.host.provider(ProviderKind::Service).find_existing(type_name, properties)
-        })
-        .await
-    }
-
-    /// Returns the error for a create whose name somebody else has.
-    fn name_is_taken(&self, address: &ResourceAddress, identity: &ResourceIdentity, why: &str) -> Error {
-        let message = format!("`{}` is taken: {why}", identity.name);
-        failed_call(
-            self.key(),
-            Operation::Create,
-            address,
-            ResourceType::borrowed(&identity.kind),
-            "AlreadyExists",
-            &message,
-        )
-    }
-}
-
-/// Whether a pending delete is the remains of a failed create, may be deleted, and may have the name that `request` needs.
-fn is_colliding_tainted(entry: &RecordedResource, request: &Request, wanted: Option<&Described>) -> bool {
-    if entry.taint().is_none() || !stack_plan::is_deleted_by_policy(&entry.state) {
-        return false;
-    }
-    if let Some(wanted) = wanted {
-        return identity::identities(&entry.address, &entry.state).contains(&wanted.identity);
-    }
-
-    // The name is not known yet, so any remains of the same logical id and type may have it. If AWS has refused to
-    // delete the remains before, and they may hold data, they stay until the user asks for another try.
-    let is_earlier_try = entry.address == request.address && entry.state.type_name() == request.type_name;
-    is_earlier_try && !needs_consent(&entry.state)
 }
