@@ -9,6 +9,14 @@
 //! A *unit* is all objects of one stack or run, and a *batch* is the units that are examined together. An object is
 //! *known* if an earlier scrub found it clean. The *recent* objects of a unit are the objects of the current deploy,
 //! and as many others as fit into a size limit. The search itself is in `unit.rs`.
+//!
+//! Start with `Documents`. The parts are:
+//!
+//! - `mentions` collects what documents say about secrets.
+//! - `damaged_record` explains a record that cannot be parsed.
+
+mod damaged_record;
+mod mentions;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,20 +24,17 @@ use std::rc::Rc;
 
 use cdkd_aws::Invocation;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::run::Run;
 use cdkd_core::scrub::backlog::Division;
 use cdkd_core::scrub::clean::SecretVersions;
-use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, objects_of_earlier_deploys};
-use cdkd_core::scrub::{record, template};
-
-use cdkd_core::value::Secret;
-use cdkd_core::{Code, Error, NextCommand, Result};
+use cdkd_core::scrub::inventory::{Owner, StoredObject, Unit, objects_of_earlier_deploys};
+use cdkd_core::{Error, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
-use serde_json::{Map, Value};
 use tokio::sync::OnceCell;
-use zeroize::Zeroizing;
 
+pub(crate) use self::damaged_record::damaged_record_error;
+pub(crate) use self::mentions::Mentions;
+use self::mentions::with_region;
 use crate::repair::repair_exposed_credentials;
 
 /// How many objects of one stack are read at the same time.
@@ -39,68 +44,6 @@ const MAX_BYTES_READ_AHEAD: u64 = 8_000_000;
 
 /// An object with its content.
 pub(crate) type Body = (StoredObject, Vec<u8>);
-
-/// What documents say about secrets.
-#[derive(Clone, Default)]
-pub(crate) struct Mentions {
-    /// The references to secrets, each with the region in which it is read.
-    pub secrets: BTreeSet<Secret>,
-    /// The plaintexts of secrets that AWS or a custom resource has generated, such as the `SecretAccessKey` of an IAM
-    /// access key. No dynamic reference leads to them, so they are taken from the records.
-    pub generated: Vec<(Secret, Zeroizing<String>)>,
-    /// The stacks from which secrets may come.
-    pub producers: BTreeSet<RecordKey>,
-}
-
-impl Mentions {
-    /// Adds what an object says. Returns whether any of that is new.
-    ///
-    /// Fails with `InvalidState` if a record cannot be parsed, because nobody knows which secrets it has.
-    pub fn add(&mut self, object: &StoredObject, body: &[u8], prefix: &str, region: &Region) -> Result<bool> {
-        let count_before = self.count();
-
-        match Kind::classify(&object.key, prefix) {
-            Some(Kind::Record(key)) => {
-                self.add_record(&parse_record(object, body)?, region);
-                // A stack does not count as its own producer.
-                self.producers.remove(&root_stack_of(&key));
-            }
-            Some(Kind::OldRecord(_)) => self.add_record(&parse_record(object, body)?, region),
-            Some(_) if template::may_have_secrets(body) => {
-                self.secrets.extend(template::literal_references(body));
-            }
-            _ => {}
-        }
-        Ok(self.count() > count_before)
-    }
-
-    fn add_record(&mut self, fields: &Map<String, Value>, region: &Region) {
-        self.secrets.extend(record::references(fields));
-        self.producers.extend(record::producers(fields, region).iter().map(root_stack_of));
-        for generated in record::generated_secrets(fields) {
-            self.add_generated(generated);
-        }
-    }
-
-    /// Adds a secret that AWS has generated, unless it is already there. It usually appears in many versions of a
-    /// record.
-    fn add_generated(&mut self, generated: (Secret, Zeroizing<String>)) {
-        if !self.generated.contains(&generated) {
-            self.generated.push(generated);
-        }
-    }
-
-    fn count(&self) -> usize {
-        self.secrets.len() + self.generated.len() + self.producers.len()
-    }
-
-    /// Whether an earlier search has looked for all of these secrets. `region` is that of the stack.
-    pub fn were_all_searched_for(&self, searched: &[SecretVersions], region: &Region) -> bool {
-        let searched_secrets: BTreeSet<Secret> = searched.iter().map(SecretVersions::secret).collect();
-
-        self.secrets.iter().all(|secret| searched_secrets.contains(&with_region(secret, region)))
-    }
-}
 
 /// What was read of a stack.
 struct ReadStack {
@@ -338,50 +281,4 @@ fn recent_objects_not_known(unit: &Unit) -> Vec<&StoredObject> {
     let mut objects = Division::new(unit).recent;
     objects.retain(|object| !object.known);
     objects
-}
-
-/// Returns a secret with the region in which it is read. That is `region`, unless the secret has one already.
-fn with_region(secret: &Secret, region: &Region) -> Secret {
-    secret.clone().located_in(None, region.as_str())
-}
-
-fn parse_record(object: &StoredObject, body: &[u8]) -> Result<Map<String, Value>> {
-    record::parse_for_discovery(body).map_err(|error| damaged_record_error(object, &error))
-}
-
-/// Turns a record's parse error into an error that says how to repair it. The current version of a record can be
-/// restored, but an earlier one can only be deleted.
-pub(crate) fn damaged_record_error(object: &StoredObject, error: &serde_json::Error) -> Error {
-    let key = &object.key;
-    if !object.current
-        && let Some(version) = &object.version
-    {
-        let message =
-            format!("the earlier version `{version}` of the state file `{key}` is damaged: {error}");
-        return Error::new(Code::InvalidState, message).hint(format!(
-            "that version cannot be scanned, and may contain secrets; delete it from the state bucket, which {} names",
-            NextCommand::state_info()
-        ));
-    }
-
-    let message =
-        format!("the state file `{key}` is damaged, so it could not be scanned for secrets: {error}");
-    Error::new(Code::InvalidState, message).hint(repair_hint(key))
-}
-
-/// Says how to repair the record at a key of the form `PREFIX/STACK/REGION/state.json`.
-fn repair_hint(object_key: &str) -> String {
-    let parts: Vec<&str> = object_key.rsplit('/').collect();
-    let stack = match parts[..] {
-        [_, region, stack, ..] => RecordKey::parse(stack, region).ok(),
-        _ => None,
-    };
-
-    match stack {
-        Some(stack) => format!(
-            "restore the state with {} if the state bucket has an earlier version, or delete the file if the stack is gone",
-            NextCommand::restore_state(&stack)
-        ),
-        None => "restore an earlier version of the object, or delete it if the stack is gone".to_owned(),
-    }
 }
