@@ -1,9 +1,14 @@
 //! Reads and writes container images in ECR, so that `publish-assets` can publish and copy images without Docker.
 //!
-//! An image consists of *layers* and a *manifest* that lists them. Layers are uploaded in parts with the API of ECR. The OCI registry
-//! protocol is used only for what that API cannot do: letting a repository share a layer of another one.
+//! An image consists of *layers* and a *manifest* that lists them. Start with [`ImageRegistry`]. The parts are:
+//!
+//! - `layer_upload` uploads a layer.
+//! - `layer_sharing` lets a repository share a layer of another one.
 //!
 //! Sources: Amazon ECR API Reference; Amazon ECR User Guide, "Blob mounting"; OCI Distribution Specification.
+
+mod layer_sharing;
+mod layer_upload;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,29 +17,22 @@ use std::ops::Range;
 use aws_config::SdkConfig;
 use aws_sdk_ecr::Client;
 use aws_sdk_ecr::operation::put_image::PutImageError;
-use aws_sdk_ecr::operation::upload_layer_part::UploadLayerPartError;
-use aws_sdk_ecr::primitives::Blob;
 use aws_sdk_ecr::types::{ImageFailureCode, ImageIdentifier, LayerAvailability};
 use aws_smithy_types::error::ErrorMetadata;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
-use cdkd_core::assets::image_archive::{PublishedPart, digest};
-use cdkd_core::digest::Digest;
+use cdkd_core::assets::image_archive::digest;
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error};
 use cdkd_http as http;
 use cdkd_http::Request;
-use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::OnceCell;
-use tokio::task::JoinHandle;
 
+use self::layer_sharing::Login;
+pub use self::layer_upload::LayerUpload;
+use crate::Invocation;
+use crate::clients;
 use crate::clients::failure::{Failure, Refusal, SdkResult};
-use crate::{Invocation, clients};
 
-/// The size of a part of a layer, in bytes. ECR needs at least 5 MiB, and larger parts need more memory.
-const PART_SIZE: usize = 5 << 20;
-/// How many parts a layer may have.
-const MAX_PARTS: u64 = 4_200;
 /// How many images or layers one request may name.
 const ITEMS_PER_REQUEST: usize = 100;
 /// All media types of manifests. Unless a request accepts all of them, ECR converts manifests, which changes their digests.
@@ -56,13 +54,6 @@ pub struct ImageRegistry {
     login: OnceCell<Login>,
     /// Whether layers can be shared between repositories. This is assumed until an attempt fails.
     shares_layers: Cell<bool>,
-}
-
-/// What a request of the OCI registry protocol needs.
-struct Login {
-    endpoint: String,
-    /// The value of the header `Authorization`.
-    authorization: String,
 }
 
 /// A manifest as the registry has it.
@@ -166,81 +157,12 @@ impl ImageRegistry {
         Ok(existing_digests)
     }
 
-    /// Lets a repository share a layer of another one, so that no bytes are copied. Returns false if the registry does
-    /// not allow this, or if the repositories are encrypted in different ways. The caller then has to copy the layer.
-    /// Once it has returned false, it does so for all later layers without asking the registry.
-    pub async fn share_layer(&self, from: &str, to: &str, digest: &str) -> Result<bool> {
-        if !self.shares_layers.get() {
-            return Ok(false);
-        }
-        let Login { endpoint, authorization } = self.login.get_or_try_init(|| self.log_in()).await?;
-        let query = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs([("mount", digest), ("from", from)])
-            .finish();
-        let request = Request {
-            method: "POST",
-            endpoint: endpoint.clone(),
-            path: format!("/v2/{to}/blobs/uploads/?{query}"),
-            headers: vec![("authorization", authorization.clone())],
-            body: String::new(),
-        };
-        // The header `Authorization` has the login, so the request is not signed.
-        let signing_service = None;
-        match http::send(&self.config, signing_service, request, registry_error).await {
-            // `201 Created` means that the repository has the layer now.
-            Ok(response) if response.status == 201 => Ok(true),
-            Err(failure) if !matches!(failure.status, Some(400..=404)) => {
-                Err(refusal(failure, "ecr:InitiateLayerUpload", "share a layer with", to))
-            }
-            // Either the registry has begun an ordinary upload instead, which expires unused. Or it has refused with a
-            // status from 400 to 404, as it does without a permission on the source. In both cases the caller can still
-            // copy the bytes.
-            _ => {
-                self.shares_layers.set(false);
-                Ok(false)
-            }
-        }
-    }
-
-    async fn log_in(&self) -> Result<Login> {
-        let response = self.ecr.get_authorization_token().send().await.map_err(|error| {
-            Refusal::Other(
-                Failure::from_sdk(&error)
-                    .into_error(&format!("log in to the ECR registry of {}", self.region)),
-            )
-        })?;
-        let token = response.authorization_data().iter().find_map(|data| data.authorization_token());
-        let host = format!("https://{}", registry_host(&self.account, &self.region));
-        let endpoint = self.config.endpoint_url().map_or(host, str::to_owned);
-        Ok(Login { endpoint, authorization: format!("Basic {}", token.unwrap_or_default()) })
-    }
-
     /// Returns a layer that an image of the repository has.
     pub async fn layer(&self, repository: &str, digest: &str) -> Result<StoredLayer<'_>> {
         let request = self.ecr.get_download_url_for_layer().registry_id(&self.account);
         let response = request.repository_name(repository).layer_digest(digest).send().await;
         let response = check(response, "ecr:GetDownloadUrlForLayer", "read a layer of", repository)?;
         Ok(StoredLayer { registry: self, url: response.download_url.unwrap_or_default() })
-    }
-
-    /// Starts to upload a layer, or the configuration of an image, which ECR stores like a layer. `size` is the largest
-    /// size that it may have, in bytes.
-    pub async fn begin_upload<'a>(&'a self, repository: &'a str, size: u64) -> Result<LayerUpload<'a>> {
-        let request = self.ecr.initiate_layer_upload().registry_id(&self.account).repository_name(repository);
-        let response =
-            check(request.send().await, "ecr:InitiateLayerUpload", "upload a layer to", repository)?;
-        // A huge layer needs larger parts, because their number is limited.
-        let min_part_size = usize::try_from(size.div_ceil(MAX_PARTS)).unwrap_or(usize::MAX);
-        Ok(LayerUpload {
-            registry: self,
-            repository,
-            id: response.upload_id.unwrap_or_default(),
-            part_size: min_part_size.max(PART_SIZE),
-            buffer: Vec::new(),
-            in_flight: None,
-            hasher: Sha256::new(),
-            size: 0,
-        })
     }
 
     /// Publishes a manifest. It gets the tag, if there is one. Returns the digest of the image that has the tag now.
@@ -303,111 +225,6 @@ impl StoredLayer<'_> {
     }
 }
 
-/// A streaming upload of a layer. The layer exists once [`finish`](Self::finish) has succeeded.
-/// ECR forgets an upload that is not finished.
-pub struct LayerUpload<'a> {
-    registry: &'a ImageRegistry,
-    repository: &'a str,
-    id: String,
-    /// The size of a part in bytes.
-    part_size: usize,
-    buffer: Vec<u8>,
-    /// The part that is being uploaded while the next one is filled. ECR takes the parts of a layer only in order.
-    in_flight: Option<JoinHandle<Result<()>>>,
-    hasher: Sha256,
-    /// How many bytes have been written.
-    size: u64,
-}
-
-impl LayerUpload<'_> {
-    /// Adds bytes to the layer. Each full part is uploaded in the background.
-    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
-        self.hasher.update(bytes);
-        while !bytes.is_empty() {
-            let free_space = self.part_size - self.buffer.len();
-            let (fitting, rest) = bytes.split_at(bytes.len().min(free_space));
-            self.buffer.extend_from_slice(fitting);
-            self.size += fitting.len() as u64;
-            bytes = rest;
-            if self.buffer.len() == self.part_size {
-                self.send_buffer().await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Completes the layer.
-    pub async fn finish(mut self) -> Result<PublishedPart> {
-        if !self.buffer.is_empty() {
-            self.send_buffer().await?;
-        }
-        self.wait_for_part().await?;
-        let digest = format!("sha256:{}", Digest::from(self.hasher));
-        let completed = self
-            .registry
-            .ecr
-            .complete_layer_upload()
-            .registry_id(&self.registry.account)
-            .repository_name(self.repository)
-            .upload_id(&self.id)
-            .layer_digests(&digest)
-            .send()
-            .await;
-        match completed.map_err(|error| Failure::from_sdk(&error)) {
-            Err(failure) if failure.code != "LayerAlreadyExistsException" => {
-                Err(refusal(failure, "ecr:CompleteLayerUpload", "upload a layer to", self.repository))
-            }
-            // A layer that exists already counts as uploaded: another publisher was faster, or the response to an
-            // earlier attempt was lost.
-            _ => Ok(PublishedPart { digest, size: self.size }),
-        }
-    }
-
-    /// Waits for the previous part, and starts to upload the buffer in the background.
-    async fn send_buffer(&mut self) -> Result<()> {
-        self.wait_for_part().await?;
-        let part = std::mem::take(&mut self.buffer);
-        // `size` already counts the bytes of this part.
-        let last_byte = i64::try_from(self.size).unwrap_or(i64::MAX) - 1;
-        let first_byte = last_byte + 1 - i64::try_from(part.len()).unwrap_or(0);
-        let request = self
-            .registry
-            .ecr
-            .upload_layer_part()
-            .registry_id(&self.registry.account)
-            .repository_name(self.repository)
-            .upload_id(&self.id)
-            .part_first_byte(first_byte)
-            .part_last_byte(last_byte)
-            .layer_part_blob(Blob::new(part));
-        let repository = self.repository.to_owned();
-        self.in_flight = Some(tokio::spawn(async move {
-            let Err(error) = request.send().await else { return Ok(()) };
-            // The response to an earlier attempt was lost: ECR has the part, and expects the next one.
-            if let Some(UploadLayerPartError::InvalidLayerPartException(invalid_part)) =
-                error.as_service_error()
-                && invalid_part.last_valid_byte_received() == Some(last_byte)
-            {
-                return Ok(());
-            }
-            Err(refusal(Failure::from_sdk(&error), "ecr:UploadLayerPart", "upload a layer to", &repository))
-        }));
-        Ok(())
-    }
-
-    /// Waits until the part in flight is uploaded.
-    async fn wait_for_part(&mut self) -> Result<()> {
-        match self.in_flight.take() {
-            None => Ok(()),
-            Some(part) => part.await.unwrap_or_else(|error| {
-                let message =
-                    format!("the upload of a part of an image layer to ECR stopped unexpectedly: {error}");
-                Err(Refusal::Other(Error::new(Code::InternalError, message)))
-            }),
-        }
-    }
-}
-
 /// Returns the host of a registry.
 pub fn registry_host(account: &str, region: &Region) -> String {
     format!("{account}.dkr.ecr.{region}.{}", region.partition().url_suffix)
@@ -444,14 +261,6 @@ fn refusal(failure: Failure, permission: &'static str, doing: &str, repository: 
                 .detail("repository", repository),
         ),
     }
-}
-
-/// Reads the code and the message from an error of the registry protocol.
-fn registry_error(body: &[u8]) -> ErrorMetadata {
-    let response: Value = serde_json::from_slice(body).unwrap_or_default();
-    let error = &response["errors"][0];
-    let text = |name: &str| error[name].as_str().unwrap_or_default();
-    ErrorMetadata::builder().code(text("code")).message(text("message")).build()
 }
 
 #[cfg(test)]
