@@ -7,6 +7,18 @@
 //! The function `provision` begins an operation with `send`, and polls it with `follow`. Before an update, it calls
 //! `import` if the resource has no stack yet, and then `check_update`. `delete_stack_retaining_resource` deletes the stack of a resource
 //! that is retained.
+//!
+//! The parts are:
+//!
+//! - `import` imports an existing resource into a stack.
+//! - `replacement` refuses an update that requires a replacement.
+//! - `retain` deletes a stack without its resource.
+//! - `failure_reason` finds out why an operation has failed.
+
+mod failure_reason;
+mod import;
+mod replacement;
+mod retain;
 
 use std::fmt;
 use std::time::Duration;
@@ -14,40 +26,24 @@ use std::time::Duration;
 use ::cdkd_http as http;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
-use cdkd_core::digest::Digest;
 use cdkd_core::direct_calls::Operation;
-use cdkd_core::name::{RecordKey, Region, ResourceType};
-use cdkd_core::protocol::stack_events::{StackEvent, StackOperation, failures};
+use cdkd_core::name::{RecordKey, ResourceType};
 use cdkd_core::protocol::stack_status::outcome;
-use cdkd_core::provider::single_resource_stack::{self, import_of, template_of_import};
-use cdkd_core::provider::{Intent, Progress, ProviderKind, ProviderResult, Status, mark, schema_of};
+use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark, schema_of, single_resource_stack};
 use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
-use cdkd_core::schema::{self, TypeSchema};
-use cdkd_core::stack_plan::import_template::properties_with_placeholders;
-use cdkd_core::stack_plan::{PropertyChange, RequiredChange, check_identity};
+use cdkd_core::schema;
 use cdkd_core::state::ResourceState;
-use cdkd_core::state::tree::NESTED;
-use cdkd_core::template::cloudformation_only::find_resource_with_macro;
-use cdkd_core::template::for_cloudformation::{is_retained, retained};
 use cdkd_http::Request;
-use cdkd_http::stacks::{
-    ChangeSetKind, ChangeSetState, OnFailure, StackDriver, StackMessage, StackSettings, StackState,
-    TemplateSource, UpdateOptions,
-};
-use cdkd_http::validation::FailedOperation;
+use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource, UpdateOptions};
 use serde_json::{Map, Value, json};
 
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::{CloudControl, refused};
-use crate::references::cloudformation::CloudFormation;
 use crate::{Invocation, settings, system};
 
 /// How long to wait before the next poll of a stack. CloudFormation allows an account only a few requests per second.
 pub(super) const NEXT_POLL: Duration = Duration::from_secs(1);
-
-/// The name of the change set that imports a resource into its stack.
-const IMPORT_CHANGE_SET: &str = "import";
 
 /// An operation on a single-resource stack that has begun. It is printed as its request token.
 #[derive(Clone, Copy)]
@@ -243,152 +239,6 @@ impl SingleResourceStacks<'_> {
         })
     }
 
-    /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would replace the resource
-    /// by itself and delete the old resource at once. If the deploy failed later, a rollback could not bring it back.
-    ///
-    /// The plan has already checked the types whose schemas are built into cdkd (`schema::is_in_table`), and a custom
-    /// resource has no schema. So this checks only the other types, with their schemas from the CloudFormation
-    /// registry. `state` is the current state of the resource.
-    pub async fn check_update(
-        &self,
-        intent: &Intent,
-        state: &ResourceState,
-        desired: &Value,
-    ) -> ProviderResult<()> {
-        let type_name = &intent.type_name;
-        if schema::is_in_table(type_name) || schema::is_custom(type_name) {
-            return Ok(());
-        }
-
-        let registry = &self.invocation.cloudformation;
-        let schema = registry.registered_type(&self.key.region, type_name).await?.unwrap_or_default();
-        // The change is judged by the rules for Cloud Control, which go by the schema.
-        let change = PropertyChange {
-            provider: ProviderKind::CloudControl,
-            schema: &schema,
-            before: state.properties(),
-            desired,
-        }
-        .required();
-
-        let RequiredChange::Replace { because } = change else { return Ok(()) };
-        // If the old resource has to be deleted first anyway, CloudFormation may do the replacement.
-        if schema.delete_then_create {
-            return Ok(());
-        }
-        // The update is refused in both cases. If the resource keeps a fixed name, its replacement could not be created
-        // while it exists, and the error of `check_identity` says so.
-        let (code, message) = match check_identity(&schema, state, desired, &because) {
-            Ok(()) => {
-                ("NotUpdatable", format!("changing {} requires replacing the resource", because.join(", ")))
-            }
-            Err(error) => (error.code().name(), error.message().to_owned()),
-        };
-        Err(refused(&Failure::new(400, code, message), &format!("update a resource of type {type_name}")))
-    }
-
-    /// Imports an existing resource into a single-resource stack, so that CloudFormation can update it. Does nothing if it is imported
-    /// already. `state` is the current state of the resource. Returns the name of the stack.
-    pub async fn import(
-        &self,
-        intent: &Intent,
-        desired: &Value,
-        state: &ResourceState,
-    ) -> ProviderResult<String> {
-        let type_name = &intent.type_name;
-        let name = &self.stack_name_for_import(intent, desired, state);
-
-        // Each round takes the next step that the stack's status calls for: create the change set, execute it, or wait.
-        while self.has_time() {
-            let description = self.describe(name).await?;
-            // A stack that does not exist counts as deleted.
-            match description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
-                "DELETE_COMPLETE" => self.create_import_change_set(name, intent, desired, state).await?,
-                "REVIEW_IN_PROGRESS" => self.execute_import_change_set(name, type_name).await?,
-                "IMPORT_IN_PROGRESS" | "IMPORT_ROLLBACK_IN_PROGRESS" | "DELETE_IN_PROGRESS" => {}
-                "IMPORT_ROLLBACK_COMPLETE" | "ROLLBACK_COMPLETE" => {
-                    let reason = self.failure_reason(name, Operation::Create).await;
-                    self.delete_empty_stack(name).await;
-                    return cannot_import(type_name, reason);
-                }
-                // Any other status, such as `IMPORT_COMPLETE`, means that the stack has the resource.
-                _ => return Ok(name.clone()),
-            }
-            system::sleep(settings::jitter(Duration::from_secs(1))).await;
-        }
-
-        // The status 500 makes the error retryable, so the next invocation goes on from here.
-        let message = "CloudFormation is still working on the import. The next attempt continues from there";
-        Err(refused(&Failure::new(500, "CannotImport", message), &import_action_text(type_name)))
-    }
-
-    /// Returns the name of the stack into which a resource is imported. It depends only on the resource, so that a retry finds the same
-    /// stack.
-    fn stack_name_for_import(&self, intent: &Intent, desired: &Value, state: &ResourceState) -> String {
-        if let Some(fixed_name) = single_resource_stack::fixed_stack_name(&intent.type_name, desired) {
-            return fixed_name.to_owned();
-        }
-        let identifier_digest: String =
-            Digest::compute(state.id().as_bytes()).to_string().chars().take(8).collect();
-        single_resource_stack::name(&self.key.stack, &intent.address, &identifier_digest)
-    }
-
-    async fn create_import_change_set(
-        &self,
-        name: &str,
-        intent: &Intent,
-        desired: &Value,
-        state: &ResourceState,
-    ) -> ProviderResult<()> {
-        let Intent { type_name, address: logical_id, .. } = intent;
-        let Some(resource) = import_of(logical_id, state) else {
-            let message = format!(
-                "to update this type, cdkd has to import the resource into a \
-                 CloudFormation stack, but the identifier of `{logical_id}` is not \
-                 known. To replace the resource with a new one instead, add \
-                 `--recreate`"
-            );
-            return cannot_import(type_name, message);
-        };
-        // The import may apply the template to the resource, so the template must not have placeholders for secrets.
-        if let Some(property) = properties_with_placeholders(state, desired).first() {
-            let message = format!(
-                "{property} of `{logical_id}` contains a secret that a CloudFormation \
-                 template cannot refer to, and cdkd can update this type only through \
-                 CloudFormation. To replace the resource with a new one instead, add \
-                 `--recreate`"
-            );
-            return cannot_import(type_name, message);
-        }
-
-        let template = self.template_source(name, &template_of_import(logical_id, state)).await?;
-        let kind = ChangeSetKind::Import(&[resource]);
-        let created = self
-            .driver_with_role(name)
-            .create_change_set(IMPORT_CHANGE_SET, kind, template, &StackSettings::default())
-            .await;
-        created.map(drop).map_err(|failure| refused(&failure, &import_action_text(type_name)))
-    }
-
-    /// Waits for the change set of an import, and executes it if it is ready. If it has failed, the empty stack is deleted.
-    async fn execute_import_change_set(&self, name: &str, type_name: &ResourceType) -> ProviderResult<()> {
-        let doing = import_action_text(type_name);
-        let change_set_state =
-            self.driver(name).wait_for_change_set(IMPORT_CHANGE_SET, || self.has_time()).await;
-        match change_set_state.map_err(|failure| refused(&failure, &doing))? {
-            ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => {
-                let begun = self.driver(name).execute_change_set(IMPORT_CHANGE_SET).await;
-                begun.map_err(|failure| refused(&failure, &doing))
-            }
-            ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
-                let reason = self.explain(name, Some(IMPORT_CHANGE_SET), reason).await;
-                self.delete_empty_stack(name).await;
-                cannot_import(type_name, reason)
-            }
-            ChangeSetState::Created(_) | ChangeSetState::Pending => Ok(()),
-        }
-    }
-
     /// Makes a wait condition fail, by sending a signal to the URL of its handle. `provision` does that after another
     /// resource has failed, so that the rollback need not wait for the timeout of the condition.
     pub async fn fail_wait_condition(&self, url: &str) {
@@ -403,77 +253,6 @@ impl SingleResourceStacks<'_> {
                  action is needed"
             );
         }
-    }
-
-    /// Deletes an empty stack. A failure is only logged, because it merely leaves the name of the stack in use.
-    async fn delete_empty_stack(&self, name: &str) {
-        if let Err(failure) = self.driver(name).delete().await {
-            tracing::warn!(
-                name,
-                error = failure.message,
-                "an empty CloudFormation stack that cdkd created could not be deleted; you \
-                can delete it yourself"
-            );
-        }
-    }
-
-    /// Deletes a stack but retains its resource, as for `RemovalPolicy.RETAIN`. The stack must not be left behind,
-    /// because whoever deleted it later would delete the resource too.
-    ///
-    /// Returns `false` if the time has run out, and the next invocation has to continue.
-    pub async fn delete_stack_retaining_resource(&self, stack: &str) -> ProviderResult<bool> {
-        let doing =
-            format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
-        let mut has_sent_retaining_update = false;
-
-        // Each round decides from the stack's status and template what to send, so the next invocation can continue at
-        // any point.
-        while self.has_time() {
-            let stack_state = self.driver(stack).wait_while(|| self.has_time()).await;
-            let description = match stack_state.map_err(|failure| refused(&failure, &doing))? {
-                StackState::Idle(description) => description,
-                StackState::Gone => return Ok(true),
-                StackState::Busy => break,
-            };
-            let status = description["StackStatus"].as_str().unwrap_or_default();
-
-            let template =
-                self.original_template(stack).await.map_err(|failure| refused(&failure, &doing))?;
-            if find_resource_with_macro(&template).is_some() {
-                let message = "to retain the resource, cdkd has to delete that stack, which would also delete a \
-                 Lambda function that a transform created for the resource. So the resource stays in \
-                 that stack. Do not delete the stack while you need the resource";
-                return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
-            }
-
-            let has_delete_failed = status == "DELETE_FAILED";
-            let sent = if is_retained(&template) && !has_delete_failed {
-                // The template retains the resource, so the stack can be deleted.
-                self.driver(stack).delete().await
-            } else if has_sent_retaining_update {
-                // The stack still cannot be deleted, so the update has failed.
-                Err(Failure::new(400, status, self.failure_reason(stack, Operation::Update).await))
-            } else if has_delete_failed {
-                Err(Failure::new(400, status, self.failure_reason(stack, Operation::Delete).await))
-            } else {
-                // This update sets `DeletionPolicy: Retain`, and the next round deletes the stack.
-                has_sent_retaining_update = true;
-                self.driver_with_role(stack)
-                    .update_template(self.template_source(stack, &retained(&template)).await?)
-                    .await
-            };
-            sent.map_err(|failure| refused(&failure, &doing))?;
-            system::sleep(settings::jitter(Duration::from_secs(1))).await;
-        }
-        Ok(false)
-    }
-
-    /// Reads the template of a stack as it was before its macros ran, because the result of a macro could not be deployed again.
-    async fn original_template(&self, stack: &str) -> Result<Value, Failure> {
-        let input = json!({ "StackName": stack, "TemplateStage": "Original" });
-        let response = self.ask("GetTemplate", input).await?;
-        let text = response["TemplateBody"].as_str().unwrap_or_default();
-        serde_json::from_str(text).map_err(|_| Failure::unreadable())
     }
 
     /// Whether the invocation has time left to wait for CloudFormation.
@@ -586,73 +365,6 @@ impl SingleResourceStacks<'_> {
             .await
             .map_err(|failure| refused(&failure, &format!("describe the stack `{stack}`")))
     }
-
-    /// Returns why the last operation on a stack has failed. If a nested stack is the cause, returns the reason of that stack.
-    pub(super) async fn failure_reason(&self, stack: &str, operation: Operation) -> String {
-        let operation =
-            if operation == Operation::Delete { StackOperation::Delete } else { StackOperation::Change };
-        let mut stack = stack.to_owned();
-        let mut reason = "CloudFormation gives no reason".to_owned();
-        loop {
-            let events = self.ask("DescribeStackEvents", json!({ "StackName": stack })).await;
-            let events = StackEvent::parse_all(&events.unwrap_or_default());
-            let Some(&failed_event) = failures(&events, operation).first() else { return reason };
-            if !failed_event.resource_status_reason.is_empty() {
-                reason.clone_from(&failed_event.resource_status_reason);
-            }
-
-            if !is_about_nested_stack(failed_event) {
-                return self.explain(&stack, None, reason).await;
-            }
-            stack.clone_from(&failed_event.physical_resource_id);
-        }
-    }
-
-    /// Adds the findings of CloudFormation's template validation to `reason`. When that validation fails,
-    /// CloudFormation's own reason only refers to `DescribeEvents`.
-    pub(super) async fn explain(&self, stack: &str, change_set: Option<&str>, reason: String) -> String {
-        let operation = FailedOperation { region: &self.key.region, stack, change_set };
-        self.invocation.aws.own_service_apis().explain(operation, reason).await
-    }
-}
-
-impl CloudFormation {
-    /// Reads the schema of a type from the account's CloudFormation registry. Returns `None` if the type is unknown or not activated.
-    pub async fn registered_type(
-        &self,
-        region: &Region,
-        type_name: &ResourceType,
-    ) -> ProviderResult<Option<TypeSchema>> {
-        let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
-        let request = Service::CloudFormation.idempotent("DescribeType").with(input);
-        let doing = format!("ask CloudFormation for the type {type_name}");
-        match self.aws.own_service_apis().ask(&request, region).await {
-            Ok(response) if response["IsActivated"] == "false" => Ok(None),
-            Ok(response) => {
-                let schema = serde_json::from_str(response["Schema"].as_str().unwrap_or_default());
-                let schema = schema.map_err(|_| refused(&Failure::unreadable(), &doing))?;
-                Ok(Some(TypeSchema::from_schema(&schema).unwrap_or_default()))
-            }
-            Err(failure) if failure.code.contains("TypeNotFound") => Ok(None),
-            Err(failure) => Err(refused(&failure, &doing)),
-        }
-    }
-}
-
-/// Returns the words that complete the message "could not …" of a failed import.
-fn import_action_text(type_name: &ResourceType) -> String {
-    format!("import a resource of type {type_name} into CloudFormation, through which cdkd changes it")
-}
-
-/// Fails an import with an error that is not retried.
-fn cannot_import<T>(type_name: &ResourceType, message: String) -> ProviderResult<T> {
-    Err(refused(&Failure::new(400, "CannotImport", message), &import_action_text(type_name)))
-}
-
-/// Whether an event is about a nested stack that has been created. The events about the parent stack itself also have
-/// the type `AWS::CloudFormation::Stack`, and do not count.
-fn is_about_nested_stack(event: &StackEvent) -> bool {
-    event.resource_type == NESTED && !event.physical_resource_id.is_empty() && !event.is_about_stack()
 }
 
 /// Returns the outputs in the description of a stack by their names.
