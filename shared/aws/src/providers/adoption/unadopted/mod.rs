@@ -7,28 +7,33 @@
 //!
 //! `send` begins an update or a delete, and returns a request token. `follow` polls with that token until the stack is
 //! idle. An update has then succeeded if its mark is in the template, and a delete if the resource is gone.
+//!
+//! The parts are:
+//!
+//! - `removal` removes a resource from the proxy stack.
+//! - `stack_state` reads the proxy stack, and waits until it can be changed.
+
+mod removal;
+mod stack_state;
 
 use std::fmt;
-use std::time::Duration;
 
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::name::ResourceType;
 use cdkd_core::protocol::stack_status::{failure_in_stack_status, has_failed_rollback, is_busy};
-use cdkd_core::provider::single_resource_stack::{self};
-use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
+use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark, single_resource_stack};
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::unadopted::{Address, UnadoptedResources};
 use cdkd_core::resource_types::Service;
 use cdkd_core::schema;
-use cdkd_http::stacks::{StackDriver, StackMessage, StackSettings, StackState, UpdateOptions};
+use cdkd_http::stacks::{StackDriver, StackMessage, StackSettings, UpdateOptions};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::refused;
 use crate::providers::single_resource_stacks::{NEXT_POLL, SingleResourceStacks, outputs};
-use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
 use crate::system;
 
@@ -171,63 +176,6 @@ impl UnadoptedResource<'_> {
         }
     }
 
-    /// Removes the resource from the template, and returns when the last update has begun. `deletion_policy` is
-    /// `Delete` or `Retain`.
-    ///
-    /// CloudFormation applies the `DeletionPolicy` of the previous template, in which cdkd normally has `Retain`. So a
-    /// delete takes two updates: the first sets the policy to `Delete`, and the second removes the resource.
-    async fn remove_from_template(&self, deletion_policy: &str) -> ProviderResult<()> {
-        let logical_id = self.address.logical_id;
-        let mut last_sent_resources = None;
-        while let Some(mut stack) = self.changeable_stack_with_resource().await? {
-            // This sets the policy, or removes the resource if the resource has that policy already.
-            stack.unadopted.advance_removal(logical_id, deletion_policy);
-
-            // If the edit gives the same resources as in the last round, CloudFormation has rolled that update back.
-            if last_sent_resources.as_ref() == Some(&stack.unadopted) {
-                return self.refuse(400, "GeneralServiceException", &self.failure_reason().await);
-            }
-            // Neither edit changes a property, so no stack policy has to prevent a replacement.
-            let denies_replacement = false;
-            self.begin_update(&stack, denies_replacement).await?;
-            // The update that removes the resource has begun, and no other has to follow.
-            if !stack.unadopted.has(logical_id) {
-                break;
-            }
-            last_sent_resources = Some(stack.unadopted);
-            system::sleep(Duration::from_secs(1)).await;
-        }
-        Ok(())
-    }
-
-    /// Removes the resource from the stack, and retains it in AWS. This does nothing if the stack is no proxy stack, as
-    /// when it is being released to CloudFormation.
-    pub async fn remove_and_retain(&self) -> ProviderResult<()> {
-        let _template_guard = self.template_lock.lock().await;
-        let Some(stack) = self.wait_until_idle().await? else { return Ok(()) };
-        if !proxy::is_proxy(&stack.template) {
-            return Ok(());
-        }
-        if stack.unadopted.has_macro_for(self.address.logical_id) {
-            return self.refuse(
-                400,
-                "MadeByMacro",
-                "the resource cannot be retained, because CloudFormation would delete a Lambda function \
-                 that a transform created for it; remove `RemovalPolicy.RETAIN`, or keep the resource \
-                 in the app",
-            );
-        }
-        self.remove_from_template("Retain").await?;
-        self.delete_if_empty().await
-    }
-
-    /// Locks `template_lock`, and deletes the stack if nothing is left in it. A caller that holds `template_lock` already has to use
-    /// `delete_if_empty`.
-    pub async fn lock_and_delete_if_empty(&self) -> ProviderResult<()> {
-        let _template_guard = self.template_lock.lock().await;
-        self.delete_if_empty().await
-    }
-
     /// Refuses a new `WaitCondition` for this resource, which is a `WaitConditionHandle`. cdkd creates a condition in
     /// the stack of its handle, and does not create resources in a proxy stack.
     pub fn refuse_new_wait_condition(&self) -> ProviderResult<Progress> {
@@ -308,14 +256,6 @@ impl UnadoptedResource<'_> {
         Ok(attributes)
     }
 
-    /// Deletes the stack if nothing is left in it. The caller must hold `template_lock`.
-    async fn delete_if_empty(&self) -> ProviderResult<()> {
-        if self.wait_until_idle().await?.is_some_and(|stack| stack.is_empty()) {
-            self.with_context(self.driver().delete().await)?;
-        }
-        Ok(())
-    }
-
     /// Begins the update that gives the stack the resources in `stack.unadopted`.
     async fn begin_update(&self, stack: &CurrentStack, denies_replacement: bool) -> ProviderResult<()> {
         let prefix = &self.stacks.invocation.settings.prefix;
@@ -333,84 +273,6 @@ impl UnadoptedResource<'_> {
             Err(failure) if failure.stack_message() == StackMessage::Busy => self.still_busy(),
             Err(failure) => Err(refused(&failure, &self.action_description())),
         }
-    }
-
-    /// Waits until the stack can be changed. Returns `None` if it does not exist, or no longer has the resource.
-    async fn changeable_stack_with_resource(&self) -> ProviderResult<Option<CurrentStack>> {
-        let stack = self.wait_until_changeable().await?;
-        Ok(stack.filter(|stack| stack.unadopted.has(self.address.logical_id)))
-    }
-
-    /// Like [`Self::wait_until_idle`], but refuses a stack that cdkd may not change, and continues a failed rollback.
-    async fn wait_until_changeable(&self) -> ProviderResult<Option<CurrentStack>> {
-        let prefix = self.stacks.invocation.settings.prefix.as_str();
-        match self.wait_until_idle().await? {
-            Some(stack) if !stack.is_proxy_of(prefix) => {
-                let message = "the stack's move from CloudFormation to cdkd (adopt) or back (release) is \
-                     unfinished; run that command again to finish it, and then repeat this one";
-                self.refuse(400, "DeployedByCloudFormation", message)
-            }
-            Some(stack) if stack.has_failed_rollback() => self.continue_rollback().await,
-            stack => Ok(stack),
-        }
-    }
-
-    /// Continues a failed rollback, because CloudFormation refuses all updates until it has succeeded. A rollback fails, for example, if a
-    /// broken handler also rejects the earlier properties.
-    async fn continue_rollback(&self) -> ProviderResult<Option<CurrentStack>> {
-        self.with_context(self.driver().continue_rollback().await)?;
-
-        let stack = self.wait_until_idle().await?;
-        if !stack.as_ref().is_some_and(CurrentStack::has_failed_rollback) {
-            return Ok(stack);
-        }
-
-        let stack_name = self.address.stack;
-        let region = &self.stacks.key.region;
-        let message = format!(
-            "cdkd changes this resource through the CloudFormation stack `{stack_name}`, and \
-             CloudFormation cannot roll back the last update of that stack. Correct the cause that its \
-             events in CloudFormation show, and deploy again; to skip the failing resource instead, run \
-             `aws cloudformation continue-update-rollback --stack-name {stack_name} --region {region} \
-             --resources-to-skip LOGICAL_ID`"
-        );
-        self.refuse(400, "InvalidRequest", &message)
-    }
-
-    /// Waits until no operation on the stack is in progress. Returns `None` if the stack does not exist.
-    async fn wait_until_idle(&self) -> ProviderResult<Option<CurrentStack>> {
-        let stack_state = self.driver().wait_while(|| self.stacks.has_time()).await;
-        match self.with_context(stack_state)? {
-            StackState::Idle(description) => self.read_template(description).await,
-            StackState::Gone => Ok(None),
-            StackState::Busy => self.still_busy(),
-        }
-    }
-
-    /// Reads the stack without waiting for it. Returns `None` if it does not exist.
-    async fn describe(&self) -> ProviderResult<Option<CurrentStack>> {
-        let description = self.with_context(self.driver().describe().await)?;
-        if description.is_null() || description["StackStatus"] == "DELETE_COMPLETE" {
-            return Ok(None);
-        }
-        self.read_template(description).await
-    }
-
-    /// Reads the template of a described stack. Returns `None` if the stack is gone. A template that is not JSON
-    /// becomes null, so its stack counts as no proxy stack and as having no resources.
-    async fn read_template(&self, description: Value) -> ProviderResult<Option<CurrentStack>> {
-        let response = match self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await {
-            Ok(response) => response,
-            Err(failure) if is_missing(&failure) => return Ok(None),
-            Err(failure) => return Err(refused(&failure, &self.action_description())),
-        };
-        let template: Value =
-            response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
-        Ok(Some(CurrentStack {
-            description,
-            unadopted: UnadoptedResources::from_template(&template),
-            template,
-        }))
     }
 
     /// Returns the latest events of the resource. The newest comes first.
