@@ -1,13 +1,19 @@
 //! Runs one scenario of `verify`: deploys a sample app, deploys it again unchanged, deploys a changed version, and destroys it.
 //!
 //! Each step is timed, and must end with the expected outcome. The scenario's [`ScenarioKind`] adds further checks.
+//! Start at [`ScenarioRun::run_steps`].
+//!
+//! - `upload` uploads a sample app under prefixed names.
+//! - `stopped_deploy` stops a deploy half way.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod stopped_deploy;
+mod upload;
+
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use cdkd_archive::Archive;
 use cdkd_client::{Client, Error, Machine, Outcome, Result};
 use cdkd_core::{Code, NextCommand};
 use serde_json::{Value, json};
@@ -16,11 +22,7 @@ use super::leftovers::Inventory;
 use super::scenarios::{Scenario, ScenarioKind};
 use super::timings::Timings;
 use super::{compare, routes, secret};
-use crate::app::settings::unusable;
 use crate::screen::follow::now;
-
-/// How many milliseconds a deploy may create resources before it is stopped. If it finishes in that time, the next attempt waits less.
-const MILLISECONDS_BEFORE_STOP: [u64; 3] = [300, 100, 0];
 
 /// The time limit for a deploy of one stack at a time. If a consumer takes the only slot before its producer, both wait
 /// for each other forever, so a longer deploy counts as deadlocked.
@@ -116,49 +118,6 @@ impl ScenarioRun<'_> {
         ))
     }
 
-    /// Stops a deploy half way, and lets a second deploy finish it. Tries again if the stop left no work for the second deploy.
-    async fn deploy_after_stop(&self, assembly: &str) -> Result<()> {
-        for pause in MILLISECONDS_BEFORE_STOP {
-            let was_stopped = self.stop_half_way(assembly, Duration::from_millis(pause)).await?;
-            // The outcome is `deployed` only if the second deploy still had work to do.
-            if was_stopped && self.timed_deploy("deploy", assembly).await? == "deployed" {
-                return Ok(());
-            }
-            self.clean_up().await?;
-        }
-        Err(Error::with_code(
-            Code::Unexpected,
-            "the scenario could not test a stopped deploy, because every deploy finished before it could be stopped",
-        ))
-    }
-
-    /// Starts a deploy, waits until it begins to create resources, and stops it after the time `pause`. Returns `true`
-    /// if it was stopped, and `false` if it has succeeded before that. A deploy that fails is an error.
-    async fn stop_half_way(&self, assembly: &str, pause: Duration) -> Result<bool> {
-        let execution = self.client.start(Machine::Deploy, &self.input(assembly)).await?;
-        let mut last_response = Instant::now();
-        while !self.is_applying(&execution).await? {
-            if let Some(outcome) = self.client.poll_with_retries(&execution, &mut last_response).await? {
-                return outcome.output().map(|_| false);
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-
-        tokio::time::sleep(pause).await;
-        self.client.stop(&execution).await?;
-        let outcome = self.client.follow(&execution).await?;
-        if outcome.status == "ABORTED" { Ok(true) } else { outcome.output().map(|_| false) }
-    }
-
-    /// Whether an execution is in the state `Apply`, in which it changes resources.
-    async fn is_applying(&self, execution: &str) -> Result<bool> {
-        match self.client.state(execution).await {
-            // Step Functions is eventually consistent, and may not know a new execution yet.
-            Err(error) if error.code == "ExecutionDoesNotExist" => Ok(false),
-            state => Ok(state?.as_deref() == Some("Apply")),
-        }
-    }
-
     /// Returns the *models* of all resources: their live properties, as Cloud Control returns them.
     async fn models(&self) -> Result<compare::Models> {
         let mut models = BTreeMap::new();
@@ -180,40 +139,6 @@ impl ScenarioRun<'_> {
             input["options"] = json!({ "stackConcurrency": 1 });
         }
         input
-    }
-
-    /// Uploads the sample app, or its changed version, with the scenario's prefix added to the names of stacks and exports.
-    async fn upload(&self, version: Version) -> Result<String> {
-        let folder = self.samples.join(self.scenario.app);
-        let archive = read_sample(&folder, version)?;
-        let archive = self.with_prefixed_names(archive).map_err(|error| unusable(&folder, &error))?;
-
-        let compression_level = 6;
-        let zip = archive.zip(compression_level).map_err(|error| unusable(&folder, &error))?;
-        self.client.upload_zip(zip).await
-    }
-
-    /// Adds the scenario's prefix to the stack names in the manifest, and to the export names in the templates.
-    fn with_prefixed_names(&self, mut archive: Archive) -> serde_json::Result<Archive> {
-        let mut manifest: Value = text_of_file(&archive, "manifest.json").parse()?;
-        for (id, artifact) in manifest["artifacts"].as_object_mut().into_iter().flatten() {
-            if artifact["type"] == "aws:cloudformation:stack" {
-                artifact["properties"]["stackName"] = json!(self.prefixed_name(id));
-            }
-        }
-
-        let mut templates = Vec::new();
-        for stack in self.scenario.stacks {
-            let name = format!("{stack}.template.json");
-            let text = text_of_file(&archive, &name);
-            templates.push((name, text));
-        }
-        rename_exports(&mut templates, |export| self.prefixed_name(export))?;
-
-        for (name, text) in templates {
-            archive = archive.file(&name, text.into_bytes());
-        }
-        Ok(archive.file("manifest.json", manifest.to_string().into_bytes()))
     }
 
     /// Carries out a deploy, and records its time under the label `step`. Returns the field `outcome` of the run's
@@ -290,71 +215,4 @@ impl ScenarioRun<'_> {
             _ => Ok(()),
         }
     }
-}
-
-/// Reads the cloud assembly of one version of the sample app in `folder`.
-fn read_sample(folder: &Path, version: Version) -> Result<Archive> {
-    let read_subfolder =
-        |name: &str| Archive::from_folder(&folder.join(name)).map_err(|error| unusable(folder, &error));
-
-    let mut archive = read_subfolder("cdk.out")?;
-    // The changed version has only the files that differ, which replace those of the original.
-    if version == Version::Changed {
-        let changes = read_subfolder("cdk.out.changed")?;
-        for (name, content) in changes.files() {
-            archive = archive.file(name, content.to_vec());
-        }
-    }
-    Ok(archive)
-}
-
-/// Returns the text of a file, which is empty if the archive lacks the file.
-fn text_of_file(archive: &Archive, name: &str) -> String {
-    match archive.files().find(|(file_name, _)| *file_name == name) {
-        Some((_, content)) => String::from_utf8_lossy(content).into_owned(),
-        None => String::new(),
-    }
-}
-
-/// Gives the exports of templates other names, also where the templates import them. Export names are unique in an
-/// account and region, so without this an app could not be deployed beside another copy of it.
-///
-/// Each of the `templates` is a file name with the text of that file.
-fn rename_exports(
-    templates: &mut [(String, String)],
-    new_name_of: impl Fn(&str) -> String,
-) -> serde_json::Result<()> {
-    let mut exports = BTreeSet::new();
-    for (_, text) in templates.iter() {
-        let template: Value = serde_json::from_str(text)?;
-        let outputs = template["Outputs"].as_object().into_iter().flatten();
-        exports
-            .extend(outputs.filter_map(|(_, output)| output["Export"]["Name"].as_str().map(str::to_owned)));
-    }
-    for (_, text) in templates {
-        for export in &exports {
-            *text = text.replace(&format!("\"{export}\""), &format!("\"{}\"", new_name_of(export)));
-        }
-    }
-    Ok(())
-}
-
-#[test]
-fn exports_and_their_imports_get_another_name() {
-    let template = |name: &str, text: &str| (name.to_owned(), text.to_owned());
-    let mut templates = [
-        template("P", r#"{"Outputs": {"Arn": {"Value": "arn", "Export": {"Name": "arn-of-p"}}}}"#),
-        template("C", r#"{"Properties": {"Name": "my-arn-of-p", "Arn": {"Fn::ImportValue": "arn-of-p"}}}"#),
-    ];
-    rename_exports(&mut templates, |export| format!("Try-{export}")).expect("templates are JSON");
-    assert_eq!(
-        templates,
-        [
-            template("P", r#"{"Outputs": {"Arn": {"Value": "arn", "Export": {"Name": "Try-arn-of-p"}}}}"#),
-            template(
-                "C",
-                r#"{"Properties": {"Name": "my-arn-of-p", "Arn": {"Fn::ImportValue": "Try-arn-of-p"}}}"#
-            ),
-        ]
-    );
 }
