@@ -1,7 +1,12 @@
 //! Names are parsed once, where they enter cdkd. Whoever holds a value of one of these types can rely on it.
 //!
-//! The macro `name!` declares the types whose form is checked, such as [`Region`]. The macro `identifier!` declares those that take any
-//! text, such as [`PhysicalId`]. [`RecordKey`] identifies a deployed stack, and builds the keys of its objects in the state bucket.
+//! The macro `name!` declares the types whose form is checked, such as [`Region`].
+//!
+//! - `identifiers` has the types that take any text, such as [`PhysicalId`].
+//! - `record_key` has [`RecordKey`], which identifies a deployed stack.
+
+mod identifiers;
+mod record_key;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,6 +15,9 @@ use std::str::FromStr;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
+pub use self::identifiers::{ExportName, PhysicalId, ResourceType};
+pub(crate) use self::identifiers::{compares_as_text, identifier, reads_as_text};
+pub use self::record_key::RecordKey;
 use crate::arn::Arn;
 use crate::error::{Code, Error};
 
@@ -59,148 +67,6 @@ macro_rules! name {
         }
     };
 }
-
-/// Declares a type for texts that AWS, a template or a record has chosen, and that cdkd therefore takes in any form. The type keeps one
-/// kind of text from being passed for another. It is stored and printed as the text itself.
-macro_rules! identifier {
-    ($(#[$attribute:meta])* $name:ident) => {
-        $(#[$attribute])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize, ref_cast::RefCast)]
-        #[serde(transparent)]
-        #[repr(transparent)]
-        pub struct $name(String);
-
-        impl $name {
-            pub fn as_str(&self) -> &str {
-                &self.0
-            }
-
-            /// Borrows a text as this type, without a copy.
-            #[allow(clippy::ptr_arg, reason = "the type wraps a `String`")]
-            pub fn borrowed(text: &String) -> &Self {
-                ref_cast::RefCast::ref_cast(text)
-            }
-        }
-
-        impl From<String> for $name {
-            fn from(text: String) -> Self {
-                Self(text)
-            }
-        }
-
-        impl From<&str> for $name {
-            fn from(text: &str) -> Self {
-                Self(text.to_owned())
-            }
-        }
-
-        impl std::fmt::Debug for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                self.0.fmt(f)
-            }
-        }
-
-        impl std::fmt::Display for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.pad(&self.0)
-            }
-        }
-
-        impl AsRef<str> for $name {
-            fn as_ref(&self) -> &str {
-                &self.0
-            }
-        }
-
-        // A JSON object has plain texts as its keys, and can be searched with this type too.
-        impl std::borrow::Borrow<$name> for String {
-            fn borrow(&self) -> &$name {
-                $name::borrowed(self)
-            }
-        }
-
-        $crate::name::reads_as_text!($name);
-    };
-}
-
-/// Lets a type be read like the text that it wraps, compared with texts, and found by one in a map.
-macro_rules! reads_as_text {
-    ($name:ident) => {
-        impl std::ops::Deref for $name {
-            type Target = str;
-
-            fn deref(&self) -> &str {
-                &self.0
-            }
-        }
-
-        impl std::borrow::Borrow<str> for $name {
-            fn borrow(&self) -> &str {
-                &self.0
-            }
-        }
-
-        impl From<$name> for String {
-            fn from(name: $name) -> Self {
-                name.0
-            }
-        }
-
-        impl From<&$name> for String {
-            fn from(name: &$name) -> Self {
-                name.0.clone()
-            }
-        }
-
-        impl From<&$name> for serde_json::Value {
-            fn from(name: &$name) -> Self {
-                name.as_str().into()
-            }
-        }
-
-        impl From<$name> for serde_json::Value {
-            fn from(name: $name) -> Self {
-                name.0.into()
-            }
-        }
-
-        impl PartialEq<&$name> for serde_json::Value {
-            fn eq(&self, other: &&$name) -> bool {
-                self == other.as_str()
-            }
-        }
-
-        impl PartialEq<$name> for serde_json::Value {
-            fn eq(&self, other: &$name) -> bool {
-                self == other.as_str()
-            }
-        }
-
-        $crate::name::compares_as_text!($name, str);
-        $crate::name::compares_as_text!($name, &str);
-        $crate::name::compares_as_text!($name, String);
-        $crate::name::compares_as_text!($name, &$name);
-    };
-}
-
-/// Implements `==` between two types in both directions. `[..]` borrows the `str` of each side.
-macro_rules! compares_as_text {
-    ($name:ident, $other:ty) => {
-        impl PartialEq<$other> for $name {
-            fn eq(&self, other: &$other) -> bool {
-                self[..] == other[..]
-            }
-        }
-
-        impl PartialEq<$name> for $other {
-            fn eq(&self, other: &$name) -> bool {
-                self[..] == other[..]
-            }
-        }
-    };
-}
-
-pub(crate) use {compares_as_text, identifier, reads_as_text};
 
 fn text_if(is_valid: bool, text: &str) -> Option<String> {
     is_valid.then(|| text.to_owned())
@@ -265,30 +131,6 @@ impl LogicalId {
         Self(text.to_owned())
     }
 }
-
-identifier!(
-    /// The type of a resource, such as `AWS::SQS::Queue` or `Custom::Seed`.
-    #[derive(Default)]
-    ResourceType
-);
-
-identifier!(
-    /// What AWS or the handler of a custom resource calls a resource: a name, an id or an ARN. For a resource of Cloud Control it is
-    /// the primary identifier, whose parts are joined by `|`.
-    PhysicalId
-);
-
-impl PhysicalId {
-    /// Returns the id of a resource that has none yet, because its create has not returned. Journals store it as an empty text.
-    pub fn unknown() -> &'static Self {
-        const { &Self(String::new()) }
-    }
-}
-
-identifier!(
-    /// The name under which a stack exports a value. No two stacks of a region may export the same name.
-    ExportName
-);
 
 name!(
     /// The ARN of an IAM role with any path: `arn:{partition}:iam::{account}:role/{path}{name}` (requirement G9).
@@ -399,80 +241,6 @@ impl Region {
     }
 }
 
-/// The key of a record: its stack and its region. Keys sort in the same order as the objects in the state
-/// bucket.
-///
-/// The `prefix` that its methods take is the installation's prefix for keys in the state bucket, such as `cdkd`.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
-)]
-#[display("{stack} ({region})")]
-pub struct RecordKey {
-    pub stack: StackName,
-    pub region: Region,
-}
-
-impl RecordKey {
-    pub fn new(stack: StackName, region: Region) -> Self {
-        Self { stack, region }
-    }
-
-    /// Parses the name of the stack and that of the region.
-    pub fn parse(stack: &str, region: &str) -> Result<Self, Error> {
-        Ok(Self { stack: stack.parse()?, region: region.parse()? })
-    }
-
-    /// Returns the S3 key of the record: `{prefix}/{stack}/{region}/state.json`.
-    pub fn state(&self, prefix: &str) -> String {
-        format!("{prefix}/{}/{}/state.json", self.stack, self.region)
-    }
-
-    /// Returns the S3 key of the lock: `{prefix}/{stack}/{region}/lock.json`.
-    pub fn lock(&self, prefix: &str) -> String {
-        format!("{prefix}/{}/{}/lock.json", self.stack, self.region)
-    }
-
-    /// Returns the S3 key of a record in version 1 of the schema: `{prefix}/{stack}/state.json`.
-    pub fn legacy_state(&self, prefix: &str) -> String {
-        format!("{prefix}/{}/state.json", self.stack)
-    }
-
-    /// Returns the folder of the journal: `cdkd-journal/{prefix}/{stack}/{region}/`.
-    pub fn journal(&self, prefix: &str) -> String {
-        format!("{}{}/{}/", Self::journals(prefix), self.stack, self.region)
-    }
-
-    /// Returns the folder of all journals.
-    pub fn journals(prefix: &str) -> String {
-        format!("cdkd-journal/{prefix}/")
-    }
-
-    /// Returns the folder of the revisions and templates: `cdkd-templates/{prefix}/{stack}/{region}/`.
-    pub fn templates(&self, prefix: &str) -> String {
-        format!("cdkd-templates/{prefix}/{}/{}/", self.stack, self.region)
-    }
-
-    /// Returns the key prefix that the template folders of all nested stacks share, in any region.
-    pub fn nested_templates(&self, prefix: &str) -> String {
-        format!("cdkd-templates/{prefix}/{}~", self.stack)
-    }
-
-    /// Returns the S3 key of a revision.
-    pub fn revision(&self, prefix: &str, digest: &impl fmt::Display) -> String {
-        format!("{}revisions/{digest}.json", self.templates(prefix))
-    }
-
-    /// Returns the S3 key under which versions of cdkd without revisions have kept the deployed template.
-    pub fn kept_template(&self, prefix: &str) -> String {
-        format!("{}template.json", self.templates(prefix))
-    }
-
-    /// Returns the S3 key of the template of a deploy that failed.
-    pub fn attempted_template(&self, prefix: &str) -> String {
-        format!("{}attempted.json", self.templates(prefix))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -554,13 +322,5 @@ mod tests {
             let partition = region.parse::<Region>().unwrap().partition();
             assert_eq!((partition.name, partition.url_suffix), (name, suffix));
         }
-    }
-
-    #[test]
-    fn keys_are_the_same_as_those_of_the_command_line_tool() {
-        let key = RecordKey::parse("Web", "us-east-1").unwrap();
-        assert_eq!(key.state("cdkd"), "cdkd/Web/us-east-1/state.json");
-        assert_eq!(key.lock("cdkd"), "cdkd/Web/us-east-1/lock.json");
-        assert_eq!(key.journal("cdkd"), "cdkd-journal/cdkd/Web/us-east-1/");
     }
 }
