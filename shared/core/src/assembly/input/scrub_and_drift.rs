@@ -1,0 +1,93 @@
+//! Checks the inputs of `cdkd-scrub` and `cdkd-drift`, which both select among deployed stacks. Start at
+//! [`ScrubInput::parse`] or [`DriftInput::parse`].
+
+use serde_json::Value;
+
+use super::{parse_region, stack_names};
+use crate::error::Result;
+use crate::input::execution::{StartDrift, StartScrub, read};
+use crate::input::{Form, forms, selection};
+
+/// The input of `cdkd-scrub`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ScrubInput {
+    /// The stacks to examine. An empty list stands for all.
+    pub selection: selection::Selection,
+    /// Whether nothing is changed.
+    pub dry_run: bool,
+    /// Whether the run fails if it finds a secret in plain text.
+    pub fail: bool,
+    /// The warnings about unknown fields.
+    pub warnings: Vec<String>,
+}
+
+/// The input of `cdkd-drift`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DriftInput {
+    /// The stacks to check. An empty list stands for all.
+    pub selection: selection::Selection,
+    /// Whether the drifted properties are marked in the records, so that the next deploy reverts them. To *accept*
+    /// drift means to record it, not to keep it.
+    pub accept: bool,
+    /// Whether the run fails if anything has changed.
+    pub fail: bool,
+    /// The warnings about unknown fields.
+    pub warnings: Vec<String>,
+}
+
+impl ScrubInput {
+    /// Parses an execution's input. A schedule passes none of the fields.
+    pub fn parse(input: &Value) -> Result<Self> {
+        let (StartScrub { stacks, region, dry_run, fail, .. }, warnings) = read(input, &forms::SCRUB)?;
+        Ok(Self {
+            selection: parse_deployed_stacks(&forms::SCRUB, stacks, region.as_deref())?,
+            dry_run,
+            fail,
+            warnings,
+        })
+    }
+}
+
+impl DriftInput {
+    /// Parses an execution's input. A schedule passes none of the fields.
+    pub fn parse(input: &Value) -> Result<Self> {
+        let (StartDrift { stacks, region, accept, fail, .. }, warnings) = read(input, &forms::DRIFT)?;
+        Ok(Self {
+            selection: parse_deployed_stacks(&forms::DRIFT, stacks, region.as_deref())?,
+            accept,
+            fail,
+            warnings,
+        })
+    }
+}
+
+/// Parses the fields `stacks` and `region` of a scrub or a drift check. The result selects among deployed stacks,
+/// whereas an `AssemblySelection` has the stacks that were selected from an app.
+fn parse_deployed_stacks(
+    form: &Form,
+    stacks: Vec<String>,
+    region_name: Option<&str>,
+) -> Result<selection::Selection> {
+    let stacks = stack_names(form, stacks, "a list of stack names")?;
+    Ok(selection::Selection { region: parse_region(form, region_name)?, stacks })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn f5_a_search_for_secrets_needs_no_input() {
+        assert_eq!(ScrubInput::parse(&json!({})), Ok(ScrubInput::default()));
+        let input =
+            ScrubInput::parse(&json!({"region": "EU-WEST-1", "stacks": ["A"], "dryRun": true, "fail": true}));
+        let input = input.unwrap();
+        assert_eq!((input.selection.stacks.len(), input.dry_run, input.fail), (1, true, true));
+        for (input, named) in [(json!({"stacks": ["A*"]}), "`stacks`"), (json!({"fail": "yes"}), "`fail`")] {
+            let error = ScrubInput::parse(&input).unwrap_err();
+            assert!(error.message().contains(named), "{error}");
+        }
+    }
+}
