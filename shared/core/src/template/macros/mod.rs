@@ -15,14 +15,25 @@
 //! A macro of the user might compute something from a placeholder, which would be wrong for the real value. Two checks look for that.
 //! `comparison` runs the macros again with other placeholders, and `confirmation` runs them with the real values once the deploy has them.
 //!
+//! The other parts are:
+//!
+//! - `detection`: which macros of a template need a change set.
+//! - `parameters`: the values of the parameters, and their declarations in the request.
+//! - `stack_name`: gives macros the name of the user's stack.
+//! - `withheld`: takes out what the change set must not have, and restores it.
+//!
 //! Source: AWS CloudFormation User Guide, "Perform custom processing on CloudFormation templates with template macros".
 
 mod comparison;
 mod confirmation;
+mod detection;
 mod hidden;
+mod parameters;
 mod placeholders;
+mod stack_name;
 #[cfg(test)]
 mod tests;
+mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,20 +41,23 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 pub use self::confirmation::{Confirmation, MacroCheck};
-use self::hidden::{HiddenExpressions, has_expression_to_hide, mentions, substitute};
+pub use self::detection::needed;
+use self::hidden::{HiddenExpressions, has_expression_to_hide, mentions};
+pub use self::parameters::bind_parameters;
+pub(super) use self::parameters::may_read;
+use self::parameters::{RequestParameter, declared_parameters};
 use self::placeholders::{Placeholders, hide_texts, respell_texts, reveal_texts};
-use super::cloudformation_only::{APPLICATION, TRANSFORM, is_supported_macro};
-use super::syntax::loops::{LANGUAGE_EXTENSIONS, any_map};
-use super::{
-    BoundParameters, Lookups, ParameterSources, ParameterType, PseudoParameters, Resource, Template, bind,
-    parse_document, partial,
+use self::stack_name::with_stack_name;
+use self::withheld::{
+    restore_applications, restore_deploy_time_macros, restore_long_descriptions, restore_parameters,
+    template_for_change_set,
 };
-use crate::address::flatten;
+use super::cloudformation_only::TRANSFORM;
+use super::syntax::loops::LANGUAGE_EXTENSIONS;
+use super::{BoundParameters, ParameterType, PseudoParameters, parse_document, partial};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::items_or_single;
-use crate::name::LogicalId;
-use crate::resource_types;
 use crate::value::Node;
 
 /// The macro of the Serverless Application Model.
@@ -53,8 +67,7 @@ const FN_TRANSFORM: &str = "Fn::Transform";
 const STACK_NAME: &str = "AWS::StackName";
 /// The pseudo parameters that have other values in the stack of the change set.
 const STACK_PSEUDO_PARAMETERS: [&str; 3] = ["AWS::NotificationARNs", "AWS::StackId", STACK_NAME];
-/// How many bytes a description and the value of a parameter may have (AWS CloudFormation User Guide, "Quotas").
-const LONGEST_DESCRIPTION: usize = 1024;
+/// How many bytes the value of a parameter may have (AWS CloudFormation User Guide, "Quotas").
 const LONGEST_PARAMETER: usize = 4096;
 /// The parameter that CDK adds to every template. Only a rule uses it.
 const BOOTSTRAP_VERSION: &str = "BootstrapVersion";
@@ -64,129 +77,6 @@ const METADATA_KEY: &str = "cdkd:macros";
 
 /// The sections of a template as plain JSON.
 type Document = Map<String, Value>;
-
-/// Returns the macros that CloudFormation has to run in a change set before cdkd can deploy a template. The set is
-/// empty if cdkd can handle all macros by itself, as it can `AWS::LanguageExtensions`. It is also empty if the template
-/// has a macro of AWS that cdkd refuses.
-pub fn needed(template: &[u8]) -> BTreeSet<String> {
-    // Most templates have neither `Transform` nor `Fn::Transform`, and need not be parsed. Both keys end like this.
-    if memchr::memmem::find(template, b"Transform\"").is_none() {
-        return BTreeSet::new();
-    }
-    // The error of a malformed template is reported when the template is parsed for the deploy.
-    let Ok(document) = parse_document(template) else { return BTreeSet::new() };
-    let mut names: BTreeSet<String> =
-        declared_macros(&document).filter_map(name_of).map(str::to_owned).collect();
-    names.extend(
-        transform_calls(&Value::Object(document.clone())).into_iter().filter_map(name_of).map(str::to_owned),
-    );
-
-    // SAM is not needed if the template has nothing for it to expand. A macro of the user may produce resources for
-    // SAM, but that macro sends the template to CloudFormation anyway, and SAM then runs with it.
-    if !uses_sam(&document) {
-        names.remove(SAM);
-    }
-    names.retain(|name| !is_handled_by_cdkd(name));
-
-    // The other macros of AWS do their work while CloudFormation deploys, so a change set cannot run them. The template
-    // then stays as it is, and `template::check` refuses it.
-    let has_other_aws_macro = names.iter().any(|name| name != SAM && name.starts_with("AWS::"));
-    if has_other_aws_macro { BTreeSet::new() } else { names }
-}
-
-/// Whether a template has anything for SAM to expand.
-fn uses_sam(document: &Document) -> bool {
-    let has_sam_type =
-        |entry: &Document| entry.get("Type").and_then(Value::as_str).is_some_and(resource_types::is_for_sam);
-    document.contains_key("Globals") || any_map(document, &has_sam_type)
-}
-
-/// Whether a macro needs no change set, because cdkd evaluates it by itself or runs it only during the deploy.
-fn is_handled_by_cdkd(macro_name: &str) -> bool {
-    macro_name == LANGUAGE_EXTENSIONS || runs_only_at_deploy_time(macro_name)
-}
-
-/// Whether a macro is a deploy-time macro other than SAM. SAM also runs in the change set, where it expands everything
-/// except serverless applications.
-fn runs_only_at_deploy_time(macro_name: &str) -> bool {
-    macro_name != SAM && is_supported_macro(macro_name)
-}
-
-/// Whether a macro of the user may read a parameter, although the template does not refer to it. Such a template has
-/// the mark `readsParameters` in its `Metadata`. The function `bind_parameters` sets the mark before the macros run, and
-/// `Expansion::store_request_in` sets it in the expanded template.
-pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
-    template.metadata[METADATA_KEY]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
-}
-
-/// Returns the entries of the section `Transform`.
-fn declared_macros(document: &Document) -> impl Iterator<Item = &Value> {
-    document.get(TRANSFORM).into_iter().flat_map(items_or_single)
-}
-
-/// Returns the name of a macro, which a template gives as a string or as an object with `Name`.
-fn name_of(call: &Value) -> Option<&str> {
-    call.as_str().or_else(|| call["Name"].as_str())
-}
-
-/// Returns the entries of a section such as `Resources`. A missing section has none.
-fn section_entries<'d>(
-    document: &'d Document,
-    section: &'static str,
-) -> impl Iterator<Item = (&'d String, &'d Value)> {
-    document.get(section).and_then(Value::as_object).into_iter().flatten()
-}
-
-/// Returns the arguments of each `Fn::Transform` in a value.
-fn transform_calls(value: &Value) -> Vec<&Value> {
-    match value {
-        Value::Array(items) => items.iter().flat_map(transform_calls).collect(),
-        Value::Object(fields) => {
-            let mut calls = Vec::new();
-            if let Some(arguments) = fields.get(FN_TRANSFORM) {
-                calls.extend(items_or_single(arguments));
-            }
-            calls.extend(fields.values().flat_map(transform_calls));
-            calls
-        }
-        _ => Vec::new(),
-    }
-}
-
-/// Gives the parameters of a template their values, also if its macros have not run yet.
-///
-/// # Errors
-/// Returns the errors of [`bind()`] and [`BoundParameters::fill_from_ssm`].
-pub fn bind_parameters(
-    template: &[u8],
-    stack: &str,
-    sources: &ParameterSources,
-    lookups: &Lookups,
-) -> Result<BoundParameters> {
-    let has_user_macros = needed(template).iter().any(|name| name != SAM);
-    let mut template = parse_parameters(parse_document(template)?, stack)?;
-    if has_user_macros {
-        // A macro of the user may read any parameter. This mark makes `fill_from_ssm` look up all of them (see `may_read`).
-        template.metadata = json!({ METADATA_KEY: { "readsParameters": true } });
-    }
-    let mut bound = bind(&template, sources)?;
-    bound.fill_from_ssm(&template, lookups)?;
-    Ok(bound)
-}
-
-/// Parses only the parameters of a document, because the other sections may be invalid until the macros have run. These
-/// sections become the properties of one dummy resource, so that [`Template::uses_parameter`] still finds the uses in
-/// them. `Rules` is left out, because a use in a rule does not count.
-fn parse_parameters(mut document: Document, stack: &str) -> Result<Template> {
-    let parameters = document.shift_remove("Parameters").unwrap_or_else(|| json!({}));
-    let mut template = Template::parse(json!({ "Parameters": parameters }).to_string().as_bytes(), stack)?;
-    document.shift_remove("Rules");
-    template.resources.insert(
-        LogicalId::unchecked("Document"),
-        Resource { properties: document.into(), ..Resource::default() },
-    );
-    Ok(template)
-}
 
 /// A template whose macros CloudFormation has to run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -381,55 +271,30 @@ impl Expansion {
     }
 }
 
-/// A parameter of the change set.
-struct RequestParameter {
-    name: String,
-    kind: ParameterType,
-    /// The real value, or `None` if the parameter needs a placeholder.
-    value: Option<String>,
+/// Returns the entries of the section `Transform`.
+fn declared_macros(document: &Document) -> impl Iterator<Item = &Value> {
+    document.get(TRANSFORM).into_iter().flat_map(items_or_single)
 }
 
-impl RequestParameter {
-    /// Declares the parameter without its real type and constraints. cdkd has checked the value already, and for an
-    /// AWS-specific type CloudFormation would check that the resource exists. A number without a real value is declared
-    /// as a string, because its placeholder is no number.
-    fn declaration(&self) -> Value {
-        let type_name = match self.kind {
-            ParameterType::Number if self.value.is_some() => "Number",
-            kind if kind.is_list() => "CommaDelimitedList",
-            _ => "String",
-        };
-        json!({ "Type": type_name })
-    }
+/// Returns the name of a macro, which a template gives as a string or as an object with `Name`.
+fn name_of(call: &Value) -> Option<&str> {
+    call.as_str().or_else(|| call["Name"].as_str())
 }
 
-/// Returns the parameters that a template declares, with the values that the request may contain.
-fn declared_parameters(
-    original: &Document,
-    stack: &str,
-    bound: &BoundParameters,
-) -> Result<Vec<RequestParameter>> {
-    let mut parameters = Vec::new();
-    for (name, declared) in parse_parameters(original.clone(), stack)?.parameters {
-        let value = bound.values.get(&name).and_then(|value| value_for_request(value, declared.no_echo));
-        // For a list from Parameter Store, the user gives the name of an SSM parameter. The request has the items that
-        // were looked up instead, so the parameter is an ordinary list there.
-        let kind =
-            if declared.kind == ParameterType::FetchedList { ParameterType::List } else { declared.kind };
-        parameters.push(RequestParameter { name, kind, value });
+/// Returns the arguments of each `Fn::Transform` in a value.
+fn transform_calls(value: &Value) -> Vec<&Value> {
+    match value {
+        Value::Array(items) => items.iter().flat_map(transform_calls).collect(),
+        Value::Object(fields) => {
+            let mut calls = Vec::new();
+            if let Some(arguments) = fields.get(FN_TRANSFORM) {
+                calls.extend(items_or_single(arguments));
+            }
+            calls.extend(fields.values().flat_map(transform_calls));
+            calls
+        }
+        _ => Vec::new(),
     }
-    Ok(parameters)
-}
-
-/// Encodes the value of a parameter for the request. Returns `None` if the value is secret, unknown or too long.
-fn value_for_request(value: &Node, no_echo: bool) -> Option<String> {
-    let text = plain_text(value)?;
-    // An empty value has nothing to keep secret, so it is sent even with `NoEcho`.
-    if no_echo && !text.is_empty() {
-        return None;
-    }
-    let encoded = encode_text(&text);
-    if encoded.len() <= LONGEST_PARAMETER { Some(encoded) } else { None }
 }
 
 /// Returns the names whose real values macros cannot get: `unknown_parameters`, and the pseudo parameters that describe the stack.
@@ -451,172 +316,11 @@ fn check_transform_arguments(request: &Document, unavailable_names: &[String], s
     Ok(())
 }
 
-/// Gives the request its new `declarations` of parameters, and takes out what the change set must not have. [`Expansion::finish`] puts
-/// that back.
-fn template_for_change_set(
-    mut request: Document,
-    declarations: Map<String, Value>,
-    original: &Document,
-) -> Value {
-    request.shift_remove("Rules");
-    if !declarations.is_empty() {
-        request.insert("Parameters".to_owned(), declarations.into());
-    }
-    leave_out_deploy_time_macros(&mut request, original);
-
-    let mut template = Value::Object(request);
-    // A serverless application is expanded during the deploy, in a single-resource stack. In the change set, a custom
-    // resource takes its place, because a custom resource allows an `Fn::GetAtt` of any attribute.
-    for (logical_id, _) in applications(original) {
-        template["Resources"][logical_id] =
-            json!({ "Type": "Custom::Application", "Properties": { "ServiceToken": "none" } });
-    }
-    for pointer in long_descriptions(original) {
-        if let Some(Value::Object(described)) = template.pointer_mut(&pointer) {
-            described.shift_remove("Description");
-        }
-    }
-    hide_texts(&mut template);
-    template
-}
-
-/// Puts the long descriptions back, unless a macro has written others.
-fn restore_long_descriptions(template: &mut Value, original: &Document) {
-    let original_json = Value::Object(original.clone());
-    for pointer in long_descriptions(original) {
-        let description = original_json.pointer(&pointer).map(|described| described["Description"].clone());
-        if let Some(Value::Object(described)) = template.pointer_mut(&pointer) {
-            described.entry("Description").or_insert(description.unwrap_or_default());
-        }
-    }
-}
-
-/// Gives the parameters their real types and constraints again.
-fn restore_parameters(template: &mut Value, original: &Document) {
-    for (name, declaration) in section_entries(original, "Parameters") {
-        if !template["Parameters"].is_object() {
-            template["Parameters"] = json!({});
-        }
-        template["Parameters"][name] = declaration.clone();
-    }
-}
-
-/// Puts the serverless applications back in the place of their custom resources, unless a macro has removed those.
-fn restore_applications(template: &mut Value, original: &Document) {
-    let Some(resources) = template.get_mut("Resources") else { return };
-    for (logical_id, application) in applications(original) {
-        if let Some(custom_resource) = resources.get_mut(logical_id) {
-            application.clone_into(custom_resource);
-        }
-    }
-}
-
-/// Sets the `Transform` of the expanded template to the macros of AWS that the original declares, because the deploy
-/// still needs them. SAM is included only if a serverless application is left for it to expand.
-fn restore_deploy_time_macros(template: &mut Document, original: &Document) {
-    let mut macros = Vec::new();
-    for name in declared_macros(original).filter_map(name_of) {
-        let is_needed =
-            if name == SAM { applications(template).next().is_some() } else { name.starts_with("AWS::") };
-        if is_needed {
-            macros.push(name);
-        }
-    }
-
-    if macros.is_empty() {
-        template.shift_remove(TRANSFORM);
-    } else {
-        template.insert(TRANSFORM.to_owned(), macros.into());
-    }
-}
-
-/// Removes the macros that a single-resource stack runs during the deploy, such as the one that rotates secrets, from the `Transform`
-/// of the request.
-fn leave_out_deploy_time_macros(request: &mut Document, original: &Document) {
-    let mut macros = Vec::new();
-    for call in declared_macros(original) {
-        if name_of(call).is_some_and(|name| !runs_only_at_deploy_time(name)) {
-            macros.push(call.clone());
-        }
-    }
-
-    if macros.is_empty() {
-        request.shift_remove(TRANSFORM);
-    } else {
-        request.insert(TRANSFORM.to_owned(), macros.into());
-    }
-}
-
-/// Replaces `AWS::StackName` by the name of the user's stack wherever a macro would see its value. The change set
-/// belongs to a temporary stack, so the macro would otherwise get the name of that stack.
-///
-/// A macro always sees the value in the arguments of its `Fn::Transform`. If `AWS::LanguageExtensions` runs before a
-/// macro of the user, it writes the value into the whole template, so the name is replaced everywhere.
-fn with_stack_name(document: Document, stack: &str) -> Document {
-    // `flatten` gives a nested stack the name that it has in templates.
-    let name = json!(flatten(stack));
-    let is_needed_everywhere = has_user_macro_after_language_extensions(&document);
-    let mut document = Value::Object(document);
-    if is_needed_everywhere {
-        substitute(&mut document, STACK_NAME, &name);
-    } else {
-        write_stack_name_into_calls(&mut document, &name);
-    }
-    if let Value::Object(document) = document { document } else { Document::new() }
-}
-
-fn has_user_macro_after_language_extensions(document: &Document) -> bool {
-    let names = declared_macros(document).filter_map(name_of);
-    names.skip_while(|name| *name != LANGUAGE_EXTENSIONS).any(|name| !name.starts_with("AWS::"))
-}
-
-/// Replaces `AWS::StackName` by `name` in the arguments of each `Fn::Transform`.
-fn write_stack_name_into_calls(value: &mut Value, name: &Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| write_stack_name_into_calls(item, name)),
-        Value::Object(members) => {
-            for (key, member) in members {
-                if key == FN_TRANSFORM {
-                    substitute(member, STACK_NAME, name);
-                } else {
-                    write_stack_name_into_calls(member, name);
-                }
-            }
-        }
-        _ => {}
-    }
-}
-
 /// Returns a text as the request has it, with placeholders for the beginnings of dynamic references and for letters outside ASCII.
 fn encode_text(text: &str) -> String {
     let mut value = json!(text);
     hide_texts(&mut value);
     value.as_str().unwrap_or_default().to_owned()
-}
-
-/// Returns JSON pointers to the outputs, and to the template itself, whose descriptions are too long for the request. A
-/// valid description can become too long, because `encode_text` writes each letter outside ASCII as 16 characters.
-fn long_descriptions(document: &Document) -> Vec<String> {
-    let mut pointers = Vec::new();
-    for (name, output) in section_entries(document, "Outputs") {
-        if output.get("Description").is_some_and(is_too_long_description) {
-            pointers.push(format!("/Outputs/{name}"));
-        }
-    }
-    if document.get("Description").is_some_and(is_too_long_description) {
-        let whole_template = String::new();
-        pointers.push(whole_template);
-    }
-    pointers
-}
-
-fn is_too_long_description(description: &Value) -> bool {
-    description.as_str().is_some_and(|text| encode_text(text).len() > LONGEST_DESCRIPTION)
-}
-
-/// Returns the resources of the type `AWS::Serverless::Application` with their logical ids.
-fn applications(document: &Document) -> impl Iterator<Item = (&String, &Value)> {
-    section_entries(document, "Resources").filter(|(_, resource)| resource["Type"] == APPLICATION)
 }
 
 /// Returns the value of a parameter as one text, with commas between the items of a list. Returns `None` if a part of

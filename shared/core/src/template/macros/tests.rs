@@ -1,7 +1,10 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
+use super::parameters::parse_parameters;
 use super::*;
+use crate::template::cloudformation_only::APPLICATION;
+use crate::template::{Lookups, ParameterSources};
 
 const STACK: (&str, &str) = ("cdkd-macros-1", "arn:aws:cloudformation:eu-west-1:1:stack/cdkd-macros-1/2");
 
