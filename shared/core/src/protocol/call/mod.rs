@@ -5,7 +5,13 @@
 //! failed is retried with a new token (requirements P1, P3, P7). [`Recover`] continues a call that a dead invocation left open.
 //!
 //! Both are [`Machine`]s: they return the next request to make, and their caller, `lifecycle/calls.rs`, passes back the
-//! replies. Both leave a single try to `Carry` in `carry.rs`. This file decides whether another try follows.
+//! replies. Both leave a single try to `Carry`. Start at [`Call`], which decides whether another try follows.
+//!
+//! - `carry` carries out one try.
+//! - `recover` has [`Recover`].
+//! - `verdict` says why a failure is worth a retry, and `retry_policy` for how long.
+//! - `outcome` turns an outcome into changes for the record, and `recorded_attributes` picks the attributes for them.
+//! - `errors` words the errors and their hints.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +19,15 @@ use std::time::Duration;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
+pub(crate) use self::errors::failed_call;
 use self::outcome::states_of_puts;
-use self::verdict::{FailedCall, RetryReason, retry_reason};
-pub use self::verdict::{attributes, is_refused_as_too_many};
-pub(crate) use self::verdict::{attributes_of_identifier, failed_call, is_denied_to};
+pub use self::recorded_attributes::attributes;
+pub(crate) use self::recorded_attributes::attributes_of_identifier;
+pub use self::recover::Recover;
+use self::retry_policy::IAM_PROPAGATION;
+pub(crate) use self::retry_policy::permission_interval;
+pub(crate) use self::verdict::is_denied_to;
+pub use self::verdict::is_refused_as_too_many;
 use super::journal::{Entry, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, only};
 use crate::address::ResourceAddress;
@@ -24,18 +35,19 @@ use crate::direct_calls::Operation;
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::provider::{Intent, Open, ProviderKind, mark};
-use crate::schedule::backoff;
-use crate::schema;
+use crate::provider::{Intent, ProviderKind, mark};
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::secrets::used_attribute::UsedAttribute;
-use crate::stack_plan;
-use crate::stack_plan::changes::update_route::falls_back;
 use crate::state::Change;
 use crate::timestamp::Timestamp;
+use crate::{schema, stack_plan};
 
 mod carry;
+mod errors;
 mod outcome;
+mod recorded_attributes;
+mod recover;
+mod retry_policy;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -43,51 +55,6 @@ mod verdict;
 /// How often a call is sent with one client token if AWS does not answer it. It also limits the tries of a call that
 /// fails as `RetryReason::Busy`.
 const MAX_TRIES: u32 = 12;
-
-/// For how long a failed call is repeated, and how long the pauses between its tries are at most.
-struct RetryPolicy {
-    timeout: Duration,
-    interval: Duration,
-}
-
-impl RetryPolicy {
-    const fn in_seconds(timeout: u64, interval: u64) -> Self {
-        Self { timeout: Duration::from_secs(timeout), interval: Duration::from_secs(interval) }
-    }
-}
-
-/// AWS throttles the call (requirement P7).
-const THROTTLING: RetryPolicy = RetryPolicy::in_seconds(600, 2);
-/// A role or policy of this run is not visible everywhere yet (requirement P9).
-const IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(120, 1);
-/// Most roles are visible within this time. Until then, the pause is that of `permission_interval`, which is shorter if
-/// only a few calls are waiting.
-const USUAL_IAM_PROPAGATION: Duration = Duration::from_secs(15);
-/// A role or policy from outside this run is not visible yet. The timeout is short, because the call may simply be wrong.
-const FOREIGN_IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(15, 1);
-/// Not all services know a new resource yet (requirement P29).
-const RESOURCE_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(60, 1);
-/// Others change the same function or API (requirement P17).
-const CONFLICT: RetryPolicy = RetryPolicy::in_seconds(240, 5);
-/// The longest pause between tries while the service may still be working on a request that cdkd stopped waiting for
-/// (`Request::busy_until`). That may take hours, and each try adds to the journal, so the pause is long.
-const GIVEN_UP_REQUEST_INTERVAL: Duration = Duration::from_secs(20);
-/// Lambda is reactivating the handler of a custom resource. The timeout restarts with each invocation of cdkd, so it must be shorter
-/// than an invocation.
-const REACTIVATION: RetryPolicy = RetryPolicy::in_seconds(180, 5);
-/// The pause before a delete is repeated whose resource is still in use.
-const IN_USE_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Returns the pause between tries when `waiting_calls` calls of one resource type are waiting for new permissions to
-/// propagate.
-///
-/// One call waits 200 ms, and five or more wait a second. Up to five calls thus make five tries a second together, far
-/// below the 15 changes a second that Lambda accepts.
-pub(crate) fn permission_interval(waiting_calls: usize) -> Duration {
-    const FOR_EACH_CALL: Duration = Duration::from_millis(200);
-    let waiting_calls = u32::try_from(waiting_calls).unwrap_or(u32::MAX).max(1);
-    (FOR_EACH_CALL * waiting_calls).min(IAM_PROPAGATION.interval)
-}
 
 /// A call that is to be made.
 #[derive(Clone, Debug, PartialEq)]
@@ -315,59 +282,6 @@ impl Call {
         self.state = CallState::Pausing;
         Next::go(self, Effect::Pause { duration, jitter: true })
     }
-
-    /// Returns how long to wait before the next try, or `None` if the failure is final. Each reason for a retry has its own limit.
-    fn pause_before_retry(&self, now: Timestamp, error: &Error) -> Option<Duration> {
-        // `NotFound` may mean that a new dependency is not visible yet, which is worth a wait. But if the message names
-        // the updated resource itself, that resource is gone, and waiting does not help.
-        let is_gone = self.is_updated_resource_gone(error);
-        let call = FailedCall {
-            is_delete: self.request.operation == Operation::Delete,
-            has_new_permissions: self.request.has_new_permissions,
-            has_new_dependencies: self.request.has_new_dependencies && !is_gone,
-            acting_role: &self.budget.acting_role,
-        };
-
-        let elapsed = now.since(self.began.unwrap_or(now));
-        let pause = match retry_reason(aws_code(error), error.message(), call) {
-            RetryReason::Throttled if elapsed < THROTTLING.timeout => {
-                backoff(self.failed_tries).min(THROTTLING.interval)
-            }
-            RetryReason::Busy if self.failed_tries < MAX_TRIES => backoff(self.failed_tries),
-            RetryReason::Conflict if self.request.busy_until.is_some_and(|until| now < until) => {
-                backoff(self.failed_tries - 1).min(GIVEN_UP_REQUEST_INTERVAL)
-            }
-            // Most conflicts are over in a moment. So the backoff begins one step earlier, and its pauses are halved.
-            RetryReason::Conflict if elapsed < CONFLICT.timeout => {
-                backoff(self.failed_tries - 1).min(CONFLICT.interval) / 2
-            }
-            RetryReason::IamPropagation if elapsed < USUAL_IAM_PROPAGATION => {
-                self.request.permission_interval
-            }
-            RetryReason::IamPropagation if elapsed < IAM_PROPAGATION.timeout => IAM_PROPAGATION.interval,
-            RetryReason::ForeignIamPropagation if elapsed < FOREIGN_IAM_PROPAGATION.timeout => {
-                FOREIGN_IAM_PROPAGATION.interval
-            }
-            RetryReason::InactiveFunction if elapsed < REACTIVATION.timeout => {
-                backoff(self.failed_tries).min(REACTIVATION.interval)
-            }
-            RetryReason::ResourcePropagation if elapsed < RESOURCE_PROPAGATION.timeout => {
-                RESOURCE_PROPAGATION.interval
-            }
-            RetryReason::InUse if now < self.budget.in_use_until => IN_USE_INTERVAL,
-            _ => return None,
-        };
-        Some(pause)
-    }
-
-    /// Whether an update has failed with `NotFound`, and the message names the ARN of the updated resource itself.
-    fn is_updated_resource_gone(&self, error: &Error) -> bool {
-        if self.request.operation != Operation::Update || aws_code(error) != "NotFound" {
-            return false;
-        }
-        let Some(identifier) = &self.request.identifier else { return false };
-        identifier.starts_with("arn:") && error.message().contains(identifier.as_str())
-    }
 }
 
 impl Machine for Call {
@@ -406,122 +320,6 @@ impl Machine for Call {
                 }
                 reply => Next::unexpected(reply),
             },
-        }
-    }
-}
-
-/// The machine that finds out the outcome of a call that an earlier invocation or run left open (requirements P1, P10).
-///
-/// With `new`, the machine succeeds even if the call has failed. That is for a call of an earlier run, or of another
-/// step, whose failure must not fail the current step. With `within_same_run`, a final failure is passed on.
-///
-/// Fails with `UnknownOutcome` if the outcome can no longer be found out.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Recover {
-    budget: TimeBudget,
-    open: Open,
-    /// This is `None` until the first step, which knows the time.
-    carry: Option<Box<Carry>>,
-    /// Whether an earlier invocation of this run has sent the call.
-    is_same_run: bool,
-}
-
-impl Recover {
-    pub fn new(budget: TimeBudget, open: Open) -> Self {
-        Self { budget, open, carry: None, is_same_run: false }
-    }
-
-    /// Continues a call of the same run, and fails if that call has failed permanently. For example, a create may take
-    /// longer than an invocation, and always fail in the end. Only a recovery ever sees that failure. If the recovery
-    /// ignored it, the create would be repeated forever.
-    pub(crate) fn within_same_run(budget: TimeBudget, open: Open) -> Self {
-        Self { is_same_run: true, ..Self::new(budget, open) }
-    }
-
-    /// Whether the failure of the open call is passed on. Otherwise the step makes another call.
-    fn reports_failure(&self, now: Timestamp, error: &Error) -> bool {
-        if !self.is_same_run || self.is_denied_directly(error) {
-            return false;
-        }
-        let elapsed = now.since(self.open.intent.at);
-        let may_wait_for_users = now < self.budget.in_use_until;
-        is_final(error, &self.open.intent, elapsed, may_wait_for_users, &self.budget.acting_role)
-    }
-
-    /// Whether cdkd has called the service's own API, and its role was denied before the service accepted the call.
-    /// Such a failure is not final, because the next try may go through Cloud Control. If it cannot, the next try is
-    /// denied at once, and `Call` reports that.
-    fn is_denied_directly(&self, error: &Error) -> bool {
-        let code = aws_code(error);
-        self.open.intent.provider == Some(ProviderKind::Service)
-            && self.open.request_token.is_none()
-            && is_denied_to(&self.budget.acting_role, code, error.message())
-    }
-}
-
-/// Returns the AWS error code that [`failed_call`] has stored in an error.
-fn aws_code(error: &Error) -> &str {
-    error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default()
-}
-
-/// Whether the failure of a recovered call that was sent `elapsed` ago is final. Otherwise the step makes another call.
-/// `may_wait_for_users` says that a delete may still wait until nothing uses its resource.
-///
-/// This is the counterpart of `Call::pause_before_retry`, but it has only the intent and not the `Request`. An intent
-/// does not say whether permissions or dependencies are new, or how many tries have failed. So the time that IAM may
-/// need to propagate stands in for these facts. Within that time, permissions and dependencies count as new, and a
-/// conflict or an internal failure of AWS is not final.
-fn is_final(
-    error: &Error,
-    intent: &Intent,
-    elapsed: Duration,
-    may_wait_for_users: bool,
-    acting_role: &str,
-) -> bool {
-    let operation = intent.operation;
-    let code = aws_code(error);
-    let may_be_propagating = elapsed < IAM_PROPAGATION.timeout;
-    let call = FailedCall {
-        is_delete: operation == Operation::Delete,
-        has_new_permissions: may_be_propagating,
-        has_new_dependencies: may_be_propagating,
-        acting_role,
-    };
-
-    // The step sends such an update again, through a temporary CloudFormation stack.
-    if falls_back(intent, code, error.message()) {
-        return false;
-    }
-
-    match retry_reason(code, error.message(), call) {
-        RetryReason::No => true,
-        RetryReason::InUse => !may_wait_for_users,
-        RetryReason::Throttled => elapsed >= THROTTLING.timeout,
-        RetryReason::InactiveFunction => elapsed >= REACTIVATION.timeout,
-        _ => !may_be_propagating,
-    }
-}
-
-impl Machine for Recover {
-    type Output = End;
-
-    fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        let carry = match self.carry.take() {
-            Some(running) => *running,
-            None => Carry::resume(self.budget.clone(), &self.open, now),
-        };
-
-        match carry.step(now, replies) {
-            Next::Go(carry, effects) => Next::Go(Self { carry: Some(Box::new(carry)), ..self }, effects),
-            Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
-            Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
-                if self.reports_failure(now, &error) =>
-            {
-                Next::failed(error)
-            }
-            // The call has succeeded, was not sent, or has a failure that is not passed on. It is no longer open.
-            Next::End(Ok(_)) => Next::End(Ok(End::Done)),
-            Next::End(Err(error)) => Next::failed(error),
         }
     }
 }

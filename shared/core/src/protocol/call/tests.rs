@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 
+use super::verdict::{FailedCall, RetryReason, retry_reason};
 use super::*;
 use crate::direct_calls::Operation;
 use crate::error::{Code, Result};
 use crate::protocol::journal::Outcome;
 use crate::protocol::journal::tests::intent;
+use crate::provider::Open;
 use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::{Progress, ProviderResult, Refused, Status};
 use crate::state::ResourceState;
@@ -611,8 +613,13 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
         (Operation::Delete, "InvalidRequest", "it has a dependent object", minutes(12), false),
     ];
     for (operation, code, message, lasts, expected) in table {
-        let found =
-            super::is_final(&failure(code, message), &intent("1", operation), lasts, true, "cdkd-exec");
+        let found = retry_policy::is_final(
+            &failure(code, message),
+            &intent("1", operation),
+            lasts,
+            true,
+            "cdkd-exec",
+        );
         assert_eq!(found, expected, "{operation:?} {code} after {lasts:?}");
     }
 
@@ -621,8 +628,8 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
         type_name: "AWS::Connect::User".into(),
         ..intent("1", Operation::Update)
     };
-    assert!(!super::is_final(&failure("InvalidRequest", ""), &patch, minutes(20), true, "cdkd-exec"));
-    assert!(super::is_final(&failure("NotStabilized", ""), &patch, minutes(20), true, "cdkd-exec"));
+    assert!(!retry_policy::is_final(&failure("InvalidRequest", ""), &patch, minutes(20), true, "cdkd-exec"));
+    assert!(retry_policy::is_final(&failure("NotStabilized", ""), &patch, minutes(20), true, "cdkd-exec"));
 }
 
 #[test]

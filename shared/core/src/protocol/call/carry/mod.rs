@@ -9,47 +9,39 @@
 //! `on_request_ended`, `collect_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
 //! earlier tries of the same request, so it begins with 0.
 //!
-//! A resumed try begins with what the journal knows:
-//!
-//! ```text
-//! the request token is stored      poll it                           pause_before_poll
-//! the call can safely be repeated  send it again                     try_to_send
-//! a delete has no request token    search for its request            find_delete
-//! the client token has expired     see what the resource can tell    recover_forgotten_request
-//! ```
-//!
 //! `intent.then` has the changes of the record for a success, and `intent.otherwise` the changes for a failure that may
 //! have changed something. `intent.part` is empty unless the call is for one part of a resource, such as one inline
 //! policy of an `AWS::IAM::Policy`.
 //!
-//! Other resources may use a resource *early*, while AWS is still creating it. To find out when they can,
-//! `read_early_or_pause` reads the resource between two polls, and `on_early_model` puts it on record.
+//! The parts handle what lies beside sending and polling:
+//!
+//! - `recovery` finds out the outcome of a resumed try that cannot be polled or sent again.
+//! - `early_use` puts a resource on record while AWS is still creating it.
+//! - `attribute_reads` gets the attributes after a create or an update.
+//! - `failure` stores a failure, and what it may have left.
 
 use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::outcome::{
-    change_of_unanswered_create, changes_of_failed_update, changes_of_success, states_of_puts,
-    tainted_resource,
-};
-use super::verdict::{
-    attributes, attributes_of_identifier, failed_call, model_of_identifier, tolerated_refusal_warning,
-    unknown_outcome_error,
-};
+use super::outcome::changes_of_success;
 use super::{MAX_TRIES, TimeBudget};
-use crate::direct_calls::{self, Operation};
+use crate::direct_calls::Operation;
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::PhysicalId;
 use crate::protocol::journal::{Entry, Outcome, RecoveryStep, next_recovery_step};
 use crate::protocol::step::{Effect, Machine, Next, Reply, all, out_of_step};
 use crate::provider::custom::RESPONSE_EXPIRED;
-use crate::provider::{Fault, Intent, Open, Progress, ProviderKind, ProviderResult, Refused, Status, mark};
+use crate::provider::{Intent, Open, Progress, ProviderKind, ProviderResult, Refused, Status};
 use crate::schedule::backoff;
 use crate::state::{Change, PendingDelete};
 use crate::timestamp::{Timestamp, millis};
-use crate::{schema, stack_plan};
+
+mod attribute_reads;
+mod early_use;
+mod failure;
+mod recovery;
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
 const MAX_READ_RETRIES: u32 = 5;
@@ -61,8 +53,6 @@ const FIRST_POLL_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_POLL_PAUSE: Duration = Duration::from_millis(250);
 /// The longest wait that Cloud Control's `RetryAfter` can cause.
 const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(30);
-/// The margin for clocks that differ when a request is looked for by its time (requirement L9).
-const CLOCK_SKEW: Duration = Duration::from_mins(1);
 
 /// How a call with a stored intent ended.
 #[derive(Clone, Debug, PartialEq)]
@@ -468,118 +458,6 @@ impl Carry {
         self.read_early_or_pause(now, request)
     }
 
-    /// Waits for the next poll. From time to time, it first reads the unfinished resource, to see whether others can use it already.
-    fn read_early_or_pause(self, now: Timestamp, mut request: AcceptedRequest) -> Next<Self> {
-        if let Some(identifier) = request.identifier.clone()
-            && now >= request.next_early_read
-            && self.may_be_used_early()
-        {
-            request.next_early_read = now + backoff(request.early_reads);
-            request.early_reads += 1;
-            let read = Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier };
-            return self.enter_state(CarryState::ReadingEarly(request), read);
-        }
-        self.pause_before_poll(request)
-    }
-
-    /// Continues a create or an update that AWS no longer remembers. An update is treated as having failed halfway, so the next
-    /// plan resends everything that it may have changed. For a create, the resource is read if its identifier is known.
-    fn recover_forgotten_request(self) -> Next<Self> {
-        // cdkd cannot check a part, or a resource that CloudFormation or a handler manages.
-        let is_readable =
-            self.intent.part.is_empty() && !self.intent.provider.is_some_and(ProviderKind::is_opaque);
-        match self.intent.operation {
-            Operation::Update if is_readable => {
-                let message = "an earlier deploy started this update, and AWS no longer reports how it ended. The \
-                 resource may be partly updated. The app needs no change: deploy again, which repeats \
-                 the update";
-                self.fail(Failure { code: "NotKnown", message, reported_id: None, may_have_changed: true })
-            }
-            Operation::Create if is_readable && self.intent.identifier.is_some() => self.check_existence(0),
-            _ => Next::failed(unknown_outcome_error(&self.intent)),
-        }
-    }
-
-    /// Decides the outcome of an open create or delete from a read of its resource. `model` is `None` if the resource
-    /// does not exist. A create has succeeded only if the resource has its mark. A resource without the mark may belong
-    /// to somebody else, so the outcome is unknown then.
-    fn decide_from_model(self, model: Option<&Value>) -> Next<Self> {
-        let identifier = self.target_identifier();
-        match (self.intent.operation, model) {
-            (Operation::Delete, None) => self.succeed_without_attributes(&identifier),
-            // A delete has left its resource, or a create has made none.
-            (Operation::Delete, Some(_)) | (_, None) => self.end_as_not_sent(),
-            (_, Some(model)) => match schema::lookup(&self.intent.type_name) {
-                Some(schema) if stack_plan::is_marked(&schema, model, mark(&self.intent.client_token)) => {
-                    self.succeed(&identifier, Some(&attributes(&schema, model)))
-                }
-                _ => Next::failed(unknown_outcome_error(&self.intent)),
-            },
-        }
-    }
-
-    /// Whether the resource may still be put on record before its create has ended, so that dependent resources can use
-    /// it. This is false once it is on record. A replacement is never used early, because it would overwrite the
-    /// recorded state of the old resource, which is still needed if the create fails.
-    fn may_be_used_early(&self) -> bool {
-        let Intent { operation, part, then, type_name, body, .. } = &self.intent;
-        let creates_whole_resource = *operation == Operation::Create && part.is_empty();
-        if self.is_on_record || !creates_whole_resource {
-            return false;
-        }
-        let is_first_resource_of_logical_id = then.iter().all(puts_first_generation);
-        if !is_first_resource_of_logical_id {
-            return false;
-        }
-        // A Lambda function in a VPC may have to be deleted and created again if its role is new, and would then lose
-        // what other resources have added to it.
-        stack_plan::is_usable_early(type_name) && !direct_calls::may_have_to_be_made_again(type_name, body)
-    }
-
-    /// Handles the model of a resource that AWS is still creating, and records the resource so that dependent resources can start.
-    ///
-    /// The read may fail, or AWS may not find the resource yet. AWS may also return somebody else's resource with the
-    /// same name, in which case the create is about to fail. In all these cases, polling continues, and tells the
-    /// outcome.
-    fn on_early_model(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
-        let (Ok(Some(model)), Some(identifier)) = (response, &request.identifier) else {
-            return self.pause_before_poll(request);
-        };
-        let Some(changes) = self.changes_for_early_use(&request, &model) else {
-            return self.pause_before_poll(request);
-        };
-
-        if self.wait == Wait::Usable {
-            let outcome = Outcome::Done { identifier: identifier.clone() };
-            return self.end(Carried::Done, outcome, changes);
-        }
-        let entries = changes.into_iter().map(Entry::Change).collect();
-        self.enter_state(CarryState::PuttingOnRecord(request), Effect::Append(entries))
-    }
-
-    /// Returns the changes that record a resource which AWS is still creating. Returns `None` if the type has no
-    /// schema, the identifier is not known yet, or the model lacks the mark of this create.
-    fn changes_for_early_use(&self, request: &AcceptedRequest, model: &Value) -> Option<Vec<Change>> {
-        let schema = schema::lookup(&self.intent.type_name)?;
-        let identifier = request.identifier.as_ref()?;
-        if !stack_plan::is_marked(&schema, model, mark(&self.intent.client_token)) {
-            return None;
-        }
-
-        let mut changes = changes_of_success(&self.intent, identifier, Some(&attributes(&schema, model)));
-        for state in states_of_puts(&mut changes) {
-            if self.wait == Wait::Usable {
-                // The deploy need not wait until AWS has finished. With the request token, a scheduled job can find out
-                // how the create ends.
-                state.set_stabilizing(Some(&request.request_token));
-            } else {
-                // This call goes on polling.
-                state.set_unfinished();
-            }
-        }
-        Some(changes)
-    }
-
     /// Handles a request that has ended.
     fn on_request_ended(self, progress: Progress) -> Next<Self> {
         if let Status::Failed { code, message } = &progress.status {
@@ -596,124 +474,6 @@ impl Carry {
             return self.succeed_without_attributes(&identifier);
         }
         self.collect_attributes(identifier, progress.model)
-    }
-
-    /// Collects the attributes that `Fn::GetAtt` may ask for later, and reads the resource if the response lacks some.
-    fn collect_attributes(self, identifier: PhysicalId, model: Option<Value>) -> Next<Self> {
-        let type_name = &self.intent.type_name;
-        if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
-            // The handler of a custom resource, or the CloudFormation stack of this one resource, returns all
-            // attributes.
-            let returned = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
-            return self.succeed(&identifier, Some(&returned));
-        }
-
-        let Some(schema) = schema::lookup(&self.intent.type_name) else {
-            return self.succeed(&identifier, Some(&Map::new()));
-        };
-
-        // The response to an update may still have old attributes, such as the earlier `LatestVersionNumber` of a
-        // launch template.
-        if self.intent.operation == Operation::Update && stack_plan::needs_read_after_update(type_name) {
-            return self.read_model(identifier, 0);
-        }
-
-        // The read is skipped if the response has all attributes, or if they all follow from the identifier.
-        if let Some(model) = model
-            && schema.read_only.iter().all(|path| model.get(path.top()).is_some())
-        {
-            return self.succeed(&identifier, Some(&attributes(&schema, &model)));
-        }
-        match attributes_of_identifier(&schema, &identifier) {
-            Some(attributes) => self.succeed(&identifier, Some(&attributes)),
-            None => self.read_model(identifier, 0),
-        }
-    }
-
-    fn read_model(self, identifier: PhysicalId, tries: u32) -> Next<Self> {
-        let read =
-            Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier: identifier.clone() };
-        self.enter_state(CarryState::Reading { identifier, tries }, read)
-    }
-
-    /// Searches for the delete request that an earlier invocation may have sent.
-    fn find_delete(self, tries: u32) -> Next<Self> {
-        let find = Effect::FindDelete {
-            type_name: self.intent.type_name.clone(),
-            identifier: self.target_identifier(),
-            since: self.intent.at - CLOCK_SKEW,
-        };
-        self.enter_state(CarryState::FindingDelete { tries }, find)
-    }
-
-    /// Repeats the search for the delete request if that may help, and fails otherwise.
-    fn on_find_refused(self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
-        if refused.is_retryable() && self.may_repeat_read(now, tries) {
-            let tries = tries + 1;
-            return self.enter_state(CarryState::PausingToFind { tries }, pause_before_try(tries));
-        }
-        Next::failed(refused.error)
-    }
-
-    /// Reads the resource of an open call, to learn the outcome of that call.
-    fn check_existence(self, tries: u32) -> Next<Self> {
-        let read = Effect::ReadModel {
-            type_name: self.intent.type_name.clone(),
-            identifier: self.target_identifier(),
-        };
-        self.enter_state(CarryState::CheckingExistence { tries }, read)
-    }
-
-    /// Handles a failed read of the resource of an open call. If the resource cannot be read at all, a delete is
-    /// planned again, because a second delete does no harm. A second create could make a second resource, so the
-    /// outcome of a create is reported as unknown.
-    fn on_check_refused(self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
-        if refused.is_retryable() {
-            if self.may_repeat_read(now, tries) {
-                let tries = tries + 1;
-                return self.enter_state(CarryState::PausingToCheck { tries }, pause_before_try(tries));
-            }
-            return Next::failed(refused.error);
-        }
-
-        if self.intent.operation == Operation::Delete {
-            return self.end_as_not_sent();
-        }
-        Next::failed(unknown_outcome_error(&self.intent))
-    }
-
-    /// Handles the model of a resource after a create or an update. AWS may not find a new resource at once
-    /// (requirement P19). If the resource cannot be read at all, it is recorded with the attributes in its identifier
-    /// (requirement P26).
-    fn on_model(
-        self,
-        now: Timestamp,
-        identifier: PhysicalId,
-        tries: u32,
-        response: ProviderResult<Option<Value>>,
-    ) -> Next<Self> {
-        let may_next_read_succeed = match &response {
-            Ok(model) => model.is_none(),
-            Err(refused) => refused.is_retryable(),
-        };
-
-        if may_next_read_succeed && self.may_repeat_read(now, tries) {
-            let tries = tries + 1;
-            return self
-                .enter_state(CarryState::PausingToRead { identifier, tries }, pause_before_try(tries));
-        }
-
-        let model = response.ok().flatten();
-        // The resource state keeps what it has if the resource cannot be read after an update.
-        if model.is_none() && self.intent.operation == Operation::Update {
-            return self.succeed_without_attributes(&identifier);
-        }
-        let Some(schema) = schema::lookup(&self.intent.type_name) else {
-            return self.succeed_without_attributes(&identifier);
-        };
-
-        let model = model.unwrap_or_else(|| model_of_identifier(&schema, &identifier));
-        self.succeed(&identifier, Some(&attributes(&schema, &model)))
     }
 
     fn may_repeat_read(&self, now: Timestamp, tries: u32) -> bool {
@@ -751,94 +511,6 @@ impl Carry {
         entries.extend(changes.into_iter().map(Entry::Change));
         entries
     }
-
-    /// Ends a call that has failed or was refused. A delete may still count as a success.
-    fn fail(self, failure: Failure<'_>) -> Next<Self> {
-        if self.intent.operation == Operation::Delete {
-            let identifier = self.target_identifier();
-            // A resource that does not exist counts as deleted (requirement P4).
-            if Fault::from_code(failure.code) == Fault::NotFound {
-                return self.succeed_without_attributes(&identifier);
-            }
-            if let Some(error) = tolerated_refusal_warning(&self.intent, failure.message) {
-                let address = self.intent.address.clone();
-                let warn = Effect::Warn { address, identifier: identifier.clone(), error };
-                return self.enter_state(CarryState::WarningOfRefusedDelete { identifier }, warn);
-            }
-        }
-
-        let leftover = self.leftover_of_failure(failure);
-        let changes = self.changes_of_failure(failure, leftover.as_ref());
-        let error = self.error_of_failure(failure);
-
-        let outcome = Outcome::Failed { code: failure.code.to_owned(), message: failure.message.to_owned() };
-        let entries = self.outcome_entries(outcome, changes);
-        self.enter_state(
-            CarryState::StoringFailure { error, leftover: leftover.map(Box::new) },
-            Effect::Append(entries),
-        )
-    }
-
-    /// Returns the tainted resource that a failed create may have left, unless the record has it already.
-    fn leftover_of_failure(&self, failure: Failure<'_>) -> Option<PendingDelete> {
-        let may_exist = failure.reported_id.is_some() || self.may_have_arrived;
-        if self.is_on_record || !may_exist {
-            return None;
-        }
-        tainted_resource(&self.intent, failure.reported_id, failure.code)
-    }
-
-    /// Returns the changes that record what a failed call may have left or changed.
-    fn changes_of_failure(&self, failure: Failure<'_>, leftover: Option<&PendingDelete>) -> Vec<Change> {
-        let mut changes = Vec::new();
-        // `Later` records the leftover as a pending delete, before anything tries to delete it.
-        if let Some(leftover) = leftover {
-            changes.push(Change::Later(leftover.clone()));
-        }
-        changes.extend(change_of_unanswered_create(&self.intent, failure.code));
-
-        let code_rules_out_change =
-            matches!(Fault::from_code(failure.code), Fault::NotFound | Fault::NotUpdatable);
-        if failure.may_have_changed && !code_rules_out_change {
-            // The record notes a failed update, so that a rollback or a later deploy resets its properties.
-            changes.extend(changes_of_failed_update(&self.intent, failure.code));
-            changes.extend(self.intent.otherwise.iter().cloned());
-        }
-        changes
-    }
-
-    /// Returns the error that the user sees.
-    fn error_of_failure(&self, failure: Failure<'_>) -> Error {
-        let Intent { operation, address, type_name, .. } = &self.intent;
-        let error =
-            failed_call(&self.budget.key, *operation, address, type_name, failure.code, failure.message);
-
-        // The handler of a custom resource may fail an update, and still report a new physical id. Nothing proves that
-        // the handler has created a resource with that id. So cdkd does not delete it, and only tells the user.
-        let updates_custom_resource = *operation == Operation::Update && schema::is_custom(type_name);
-        if updates_custom_resource
-            && let Some(new_physical_id) = failure.reported_id
-            && self.intent.identifier.as_ref() != Some(new_physical_id)
-        {
-            let message = format!(
-                "{}; its handler reported the new physical id `{new_physical_id}`, and may have left that \
-                 resource in AWS; delete it yourself if it exists and nothing needs it",
-                error.message()
-            );
-            return error.with_message(message);
-        }
-        error
-    }
-
-    /// Ends after a failure has been stored, and after the try to delete its leftover if it has one.
-    fn end_with_failure(&self, error: Error, reply: &Reply) -> Next<Self> {
-        let could_not_delete_leftover = *reply == Reply::Discarded(false);
-        if self.is_on_record || could_not_delete_leftover {
-            Next::End(Ok(Carried::FailedOnRecord(error)))
-        } else {
-            Next::End(Ok(Carried::Failed(error)))
-        }
-    }
 }
 
 fn pause_before_try(tries: u32) -> Effect {
@@ -864,9 +536,4 @@ fn longer_poll_pause(
     let Some(completion) = estimated_completion else { return grown_pause };
     let until_completion = completion.since(now).min(LONGEST_RETRY_AFTER);
     grown_pause.max(until_completion)
-}
-
-/// Whether a change records the first resource of its logical id. The generation counts its replacements.
-fn puts_first_generation(change: &Change) -> bool {
-    matches!(change, Change::Put { state, .. } if state.generation() == 0)
 }
