@@ -3,6 +3,7 @@ use std::cell::Cell;
 use futures::FutureExt as _;
 
 use super::*;
+use serde_json::json;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123";
 const OWN: &str = r#"{"RequestId":"01234567-89ab-cdef-0123-456789abcdef","LogicalResourceId":"Seed"}"#;
