@@ -6,31 +6,28 @@
 //! imports the export, even one that has only just begun to, CloudFormation refuses that removal, and the resource
 //! stays untouched. cdkd adds an export to the proxy stack only after the state record has it.
 //!
-//! `Proxy` is the content of the stack, and its methods compute the next content from the present one. The function
-//! `provision` applies `unexporting` before it changes resources, and then `publishing` if the deploy succeeds, or
-//! `rolled_back` if it fails. If a deploy replaces a queue, for example, the export of its ARN first leaves the proxy
-//! stack, and returns with the new ARN at the end.
+//! Start at [`Proxy`], which is the content of the stack, and is read from and written to its template.
+//!
+//! - `plan` reads what the app asks for, and plans what a deploy does with the proxy stack.
+//! - `publishing` computes the next content from the present one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::exports::{Difference, OutputEntries};
+pub use self::plan::{ProxyPlan, REQUEST, settings};
 use super::extract::digest;
 use super::scan::{self, Scan};
 use super::unadopted::is_unadopted;
 use super::{abridged, quoted};
-use crate::error::{Code, Error, Result};
+use crate::error::Result;
 use crate::name::{ExportName, RecordKey};
 use crate::next_command::NextCommand;
-use crate::safeguard::Safeguard;
-use crate::state::{ProxySettings, Record};
-use crate::template::Template;
-use crate::template::analysis::account_readers::{PUBLISHED_OUTPUT_PREFIX, has_reader_role};
+use crate::state::Record;
 
-/// The field in the metadata of a template with which an app asks for a proxy stack.
-pub const REQUEST: &str = "cdkd:proxy-stack";
+mod plan;
+mod publishing;
+
 /// The sentence with which a warning explains that outputs or exports stay in a proxy stack.
 pub(super) const ABOUT_PROXY: &str =
     "cdkd keeps them up to date in a proxy stack, a small CloudFormation stack of the same name";
@@ -45,89 +42,6 @@ const PLACEHOLDER_RESOURCE_ID: &str = "CdkdProxy";
 /// The key that stores [`Proxy::keeps_id`] in the metadata of the placeholder resource. It is not in the metadata of
 /// the template, because CloudFormation would ignore an update that changes only that.
 const KEEPS_STACK_ID_KEY: &str = "cdkd:keeps-id";
-
-/// What a deploy does with the proxy stack.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProxyPlan {
-    /// What the proxy stack is for after this deploy: exports, imports, or outputs that other accounts read.
-    pub settings: ProxySettings,
-    /// The exports that leave the proxy stack before any resource is touched.
-    pub leaving: Vec<ExportName>,
-    /// The exports that move here from other stacks of the run. They are added only in the clean-up, after they have
-    /// left the other proxy stacks.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub arriving: Vec<ExportName>,
-    /// By export name, the name of the output that has the export in the root stack's template. The proxy stack uses
-    /// the same output name if it can.
-    pub keys: BTreeMap<ExportName, String>,
-    /// The settings that this deploy adds to the record. A rollback takes them off again.
-    #[serde(default)]
-    pub added: ProxySettings,
-    /// The settings of the last successful deploy. A rollback publishes only what they allow.
-    #[serde(default)]
-    pub deployed: ProxySettings,
-}
-
-/// Returns the settings that a template asks for. `exports` and `imports` stay as they were `before`, unless its metadata names them.
-/// `outputs` is on if the template has the role that CDK generates for other accounts that use `Fn::GetStackOutput`.
-///
-/// # Errors
-/// Returns `InvalidTemplate` if the request has another form.
-pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySettings> {
-    #[derive(Default, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Request {
-        exports: Option<bool>,
-        imports: Option<bool>,
-    }
-
-    let request = match &template.metadata[REQUEST] {
-        Value::Null => Some(Request::default()),
-        given if given.is_object() => Request::deserialize(given).ok(),
-        _ => None,
-    };
-    let request = request.ok_or_else(|| {
-        let message = format!("the metadata `{REQUEST}` of stack `{}` is not valid", template.stack);
-        Error::new(Code::InvalidTemplate, message)
-            .hint("write an object with `exports`, `imports` or both, each true or false")
-    })?;
-    Ok(ProxySettings {
-        exports: request.exports.unwrap_or(before.exports),
-        imports: request.imports.unwrap_or(before.imports),
-        outputs: has_reader_role(template),
-    })
-}
-
-impl ProxyPlan {
-    /// Plans the change from the settings `before` the deploy to the wanted `settings`. `exported` are the exports of
-    /// the stack and its nested stacks before the run, and `difference` says how the deploy changes them.
-    /// `root_outputs` is what the root stack will publish. The fields `arriving` and `deployed` start empty, and
-    /// `run::stack::references::proxy_stack` fills them.
-    pub fn new(
-        before: ProxySettings,
-        settings: ProxySettings,
-        exported: Vec<ExportName>,
-        difference: &Difference,
-        root_outputs: &OutputEntries,
-    ) -> Self {
-        // If the proxy stack stops exporting, all exports leave it. Otherwise only those leave that the deploy removes or
-        // changes.
-        let leaving = match (before.exports, settings.exports) {
-            (false, _) => Vec::new(),
-            (true, false) => exported,
-            (true, true) => [difference.withdrawn_names(), difference.changed.clone()].concat(),
-        };
-        let root_exports = root_outputs.entries.iter().filter(|(_, entry)| entry.is_export);
-        Self {
-            settings,
-            leaving,
-            arriving: Vec::new(),
-            keys: root_exports.map(|(name, entry)| (name.as_str().into(), entry.output.clone())).collect(),
-            added: settings.without(before),
-            deployed: ProxySettings::default(),
-        }
-    }
-}
 
 /// An output of a proxy stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -259,138 +173,12 @@ impl Proxy {
             self.exports().into_iter().filter(|(name, present)| next_exports.get(name) != Some(present));
         touched.map(|(name, _)| name.into()).collect()
     }
-
-    /// Returns the content without the outputs that have these export names.
-    #[must_use]
-    pub fn without(&self, exports: &[ExportName]) -> Self {
-        let mut next = self.clone();
-        let has_listed_export =
-            |output: &ProxyOutput| output.export.as_ref().is_some_and(|name| exports.contains(name));
-        next.outputs.retain(|_, output| !has_listed_export(output));
-        next
-    }
-
-    /// Like [`Self::without`], but an output that CloudFormation stacks may read with `Fn::GetStackOutput` stays, and
-    /// only loses its export name. `root` is the record of the root stack.
-    #[must_use]
-    pub fn unexporting(&self, exports: &[ExportName], root: &Record) -> Self {
-        let mut next = self.without(exports);
-        for name in root.proxy_outputs() {
-            let Some(output) = self.outputs.get(&name) else { continue };
-            next.outputs.entry(name).or_insert_with(|| ProxyOutput { export: None, ..output.clone() });
-        }
-        next
-    }
-
-    /// Adds the current values of the outputs that CloudFormation stacks may read with `Fn::GetStackOutput`, except
-    /// secrets. The first of `records` is that of the root stack, which lists these outputs as `proxy_outputs`. The
-    /// setting `exports` also governs these outputs, so nothing is added if it is off.
-    #[must_use]
-    pub fn with_read_outputs(mut self, plan: &ProxyPlan, records: &[&Record]) -> Self {
-        let Some(root) = records.first() else { return self };
-        if !plan.settings.exports {
-            return self;
-        }
-        let read_output_names = root.proxy_outputs();
-        for (name, value) in
-            plain_texts(root, root.outputs()).filter(|(name, _)| read_output_names.contains(name))
-        {
-            self.outputs.entry(name).or_insert(ProxyOutput { value, export: None });
-        }
-        self
-    }
-
-    /// Returns the content with the exports and outputs that `records` publish now, except secrets. The first record is
-    /// that of the root stack, and the others are those of its nested stacks.
-    #[must_use]
-    pub fn publishing(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
-        let mut outputs =
-            if plan.settings.exports { self.outputs_for_exports(plan, records) } else { BTreeMap::new() };
-
-        // Add the outputs that other accounts read. CDK begins their names with `PUBLISHED_OUTPUT_PREFIX`.
-        if plan.settings.outputs
-            && let Some(root) = records.first()
-        {
-            for (key, value) in plain_texts(root, root.outputs()) {
-                if key.starts_with(PUBLISHED_OUTPUT_PREFIX) {
-                    outputs.entry(key).or_insert(ProxyOutput { value, export: None });
-                }
-            }
-        }
-        Self { outputs, ..self.clone() }.with_read_outputs(plan, records)
-    }
-
-    /// Returns one output for each export of `records`, except secrets.
-    fn outputs_for_exports(&self, plan: &ProxyPlan, records: &[&Record]) -> BTreeMap<String, ProxyOutput> {
-        let present_exports = self.exports();
-        let mut exports: Vec<_> =
-            records.iter().flat_map(|record| plain_texts(record, record.importable())).collect();
-
-        // A retired export, which has left the template, stays if the proxy stack has it already, but is never added.
-        // It must not get new importers, and another tool may have stored a secret as its value.
-        let retired = records.first().map(|root| root.retired_exports()).unwrap_or_default();
-        exports.retain(|(name, _)| {
-            present_exports.contains_key(name.as_str()) || !retired.contains_key(name.as_str())
-        });
-
-        // A CloudFormation stack may import an export that is already present, and CloudFormation then refuses to move
-        // the export to another output. So the present exports are sorted first, and keep their output names.
-        exports.sort_by_key(|(name, _)| !present_exports.contains_key(name.as_str()));
-
-        let mut outputs: BTreeMap<String, ProxyOutput> = BTreeMap::new();
-        for (name, value) in exports {
-            // The output keeps its present name, or gets that of the app's template. If the name is taken, one is generated.
-            let preferred_name: Option<String> = match present_exports.get(name.as_str()) {
-                Some(&(present_name, _)) => Some(present_name.to_owned()),
-                None => plan.keys.get(name.as_str()).cloned(),
-            };
-            let output_name = match preferred_name {
-                Some(preferred_name) if !outputs.contains_key(&preferred_name) => preferred_name,
-                _ => format!("Export{}", digest(&json!(name))),
-            };
-            outputs.insert(output_name, ProxyOutput { value, export: Some(name.into()) });
-        }
-        outputs
-    }
-
-    /// Returns the content after a rollback. The values in `records` are published with the settings of the last
-    /// successful deploy, not with those of the failed deploy. Suppose that another tool has written the record, and
-    /// the failed deploy was the first to switch `exports` on. The record may then have a secret in plain text, which
-    /// must not reach CloudFormation.
-    #[must_use]
-    pub fn rolled_back(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
-        // Only tests switch a safeguard off.
-        if !Safeguard::RollBackProxyStack.is_on() {
-            return self.publishing(plan, records);
-        }
-        let has_published_before = plan.deployed.exports || plan.deployed.outputs;
-        let mut next = if has_published_before {
-            self.publishing(&ProxyPlan { settings: plan.deployed, ..plan.clone() }, records)
-        } else {
-            self.clone()
-        };
-        // The failed deploy has switched `imports` on, so all imports of the proxy stack come from that deploy.
-        if plan.added.imports {
-            next.imports.clear();
-        }
-        next
-    }
-}
-
-/// Returns the `values` that are texts without secrets. A text that looks like a dynamic reference is left out too,
-/// because CloudFormation would resolve it.
-fn plain_texts(record: &Record, values: Map<String, Value>) -> impl Iterator<Item = (String, String)> {
-    let values = values.into_iter().filter(|(name, _)| !record.is_secret_output(name));
-    values.filter_map(|(name, value)| {
-        let text = value.as_str()?;
-        if text.contains("{{resolve:") { None } else { Some((name, text.to_owned())) }
-    })
 }
 
 /// Refuses to change or remove exports if stacks of CloudFormation import them.
 ///
 /// # Errors
-/// Returns [`Code::StackHasActiveImportsError`], which names these stacks.
+/// Returns [`Code::StackHasActiveImportsError`](crate::error::Code::StackHasActiveImportsError), which names these stacks.
 pub fn refuse(producer: &RecordKey, importers: &Scan) -> Result<()> {
     let by_importer = importers.by_consumer().into_iter();
     let import_descriptions: Vec<String> =
@@ -411,8 +199,12 @@ pub fn refuse(producer: &RecordKey, importers: &Scan) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Code;
+    use crate::references::exports::{Difference, OutputEntries};
     use crate::references::exports::{Why, Withdrawal};
     use crate::references::testing::{producer, record};
+    use crate::state::ProxySettings;
+    use crate::template::Template;
 
     const ALL: ProxySettings = ProxySettings { exports: true, imports: true, outputs: true };
 
