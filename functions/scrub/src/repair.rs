@@ -28,7 +28,7 @@ use cdkd_core::value::Secret;
 use crate::documents::Body;
 
 /// Moves a stack's exposed credentials, and returns the references to them. `bodies` are the stack's documents.
-/// `documents.rs` calls this when it reads a stack, before the search. A dry run moves nothing.
+/// `documents/mod.rs` calls this when it reads a stack, before the search. A dry run moves nothing.
 pub(crate) async fn repair_exposed_credentials(
     invocation: &Invocation,
     run: &Run,

@@ -35,7 +35,7 @@ def names_in_requests(shape: botocore.model.Shape, value: Any, top: str = "/") -
 class ServiceRequests(unittest.TestCase):
     def test_every_request_is_valid(self) -> None:
         snapshots = [file.read_text() for file in (SHARED / "core/src/direct_calls/snapshots").glob("*.snap")]
-        table = (SHARED / "aws/src/providers/service_apis.rs").read_text().split("const NAMES_OF_EC2", 1)[1].split("];", 1)[0]
+        table = (SHARED / "aws/src/providers/service_apis/query.rs").read_text().split("const NAMES_OF_EC2", 1)[1].split("];", 1)[0]
         renamed = dict(re.findall(r'\("(/?\w+)", "(\w+)"\)', table))
         loader, models, checked = botocore.loaders.Loader(), {}, 0
         for line in "\n".join(snapshot.split("---\n", 2)[2] for snapshot in snapshots).splitlines():

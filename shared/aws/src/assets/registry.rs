@@ -1,6 +1,6 @@
 //! Manages the ECR repository in which cdkd stores the Docker image assets of a region.
 //!
-//! The bootstrap creates and deletes the repository, and the garbage collection lists and deletes its images. `images.rs` publishes
+//! The bootstrap creates and deletes the repository, and the garbage collection lists and deletes its images. `images/` publishes
 //! images to it.
 //!
 //! Source: Amazon ECR API Reference.

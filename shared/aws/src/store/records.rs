@@ -32,7 +32,7 @@ pub struct Loaded {
     /// The `ETag` of the legacy record, if that was read. The next write moves the record to the key with the region.
     pub legacy_etag: Option<String>,
     /// Whether somebody other than cdkd may have uploaded this record, for example from a backup
-    /// ([`lost::may_be_foreign_upload`]). Only the S3 versions can confirm that; `lost_records.rs` reads them.
+    /// ([`lost::may_be_foreign_upload`]). Only the S3 versions can confirm that; `lost_records/` reads them.
     pub(crate) is_doubtful: bool,
 }
 

@@ -4,7 +4,7 @@
 //! an artifacts bucket first. These are the same calls that `docs/reference/installation.md` describes for installing
 //! by hand.
 //!
-//! `Client::install` only deploys that stack. The command, in `command/set_up/installation.rs`, then calls
+//! `Client::install` only deploys that stack. The command, in `command/set_up/installation/install.rs`, then calls
 //! `finish_installation`, which creates the state bucket. That also creates asset storage if the command has called
 //! `ask_for_asset_storage` before, as it does for a first installation.
 //!

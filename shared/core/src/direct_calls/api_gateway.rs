@@ -40,7 +40,7 @@ pub(super) fn is_busy(refusal: &Refusal) -> bool {
     handler_code(refusal) == "Throttling" || refusal.message.contains("concurrent modification")
 }
 
-/// Sends a create for a place that was vacant, and returns the resource. `lifecycle/create.rs` has checked the vacancy
+/// Sends a create for a place that was vacant, and returns the resource. `lifecycle/create/mod.rs` has checked the vacancy
 /// before the first try.
 ///
 /// For example, `PutMethod` succeeds, its response is lost, and the repeat is refused because the method exists.

@@ -13,7 +13,7 @@
 //! the responses so far. `Calls::call` returns the next of these responses. If none is left, the code stops with the
 //! request to send, and later runs again from its beginning with one more response. So it is a pure function, and a run
 //! that has died makes the same calls again. `call_service` in `provider/interface.rs` calls `next` in a loop, and
-//! `shared/aws/src/providers/service_apis.rs` sends the requests.
+//! `shared/aws/src/providers/service_apis/` sends the requests.
 //!
 //! For example, the create of a log group with a retention runs three times. Without responses, it stops at
 //! `CreateLogGroup`. With one response, it gets past that call and stops at `PutRetentionPolicy`. With two, it runs to

@@ -156,7 +156,7 @@ impl<'a> Target<'a> {
     }
 
     /// Builds a request for this resource. `then` are the changes of the record if the call succeeds. The request does
-    /// not get the target's `wait`, which only `create.rs` adds.
+    /// not get the target's `wait`, which only `create/mod.rs` adds.
     pub fn request(&self, operation: Operation, body: Value, then: Vec<Change>) -> Request {
         Request {
             body,

@@ -46,7 +46,7 @@ pub enum Next<M: Machine> {
 /// stack, it is about the stack that the machine works on.
 ///
 /// Each caller carries out only the effects of its own machines. Those on the lock and the journal are in
-/// `shared/aws/src/store/protocol.rs`, and those of a call to a provider, from `Append` on, in `lifecycle/calls.rs`.
+/// `shared/aws/src/store/protocol.rs`, and those of a call to a provider, from `Append` on, in `lifecycle/calls/effects.rs`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Reads the lock of a stack. The response is [`Reply::Lock`].

@@ -3,7 +3,7 @@
 //!
 //! If a deploy replaces a queue, for example, an export with the ARN of the old queue refers to it.
 //! [`dependents`](super::dependents) uses this to find the stacks that would break. Two callers use it for resources
-//! that are not deleted: `run/moves/changes.rs` searches texts for a resource that moves, and `retired_exports.rs`
+//! that are not deleted: `run/moves/changes/mod.rs` searches texts for a resource that moves, and `retired_exports/provenance.rs`
 //! finds the resources that an export refers to.
 //!
 //! Most exported values have a [`Provenance`], which lists the resources that the value was computed from. It

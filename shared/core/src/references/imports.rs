@@ -512,7 +512,7 @@ mod tests {
             ("set_superseded", "references/export_state.rs"),
             ("set_claims", "references/export_state.rs"),
         ];
-        if path.ends_with("state/references.rs") {
+        if path.contains("state/references/") {
             return;
         }
         for (setter, writer) in SETTERS {

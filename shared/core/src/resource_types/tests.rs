@@ -142,18 +142,18 @@ const ALLOWED: &[(&str, &str)] = &[
     ("shared/core/src/schema/expand.rs", "AWS::CloudFormation::CustomResource"),
     ("shared/core/src/schema/mod.rs", "AWS::Serverless::"),
     ("shared/core/src/provider/choice.rs", "AWS::Serverless::"),
-    ("shared/core/src/assembly/description.rs", "AWS::CloudFormation::"),
+    ("shared/core/src/assembly/description/mod.rs", "AWS::CloudFormation::"),
     ("shared/core/src/assets/rewrite/mod.rs", "AWS::CloudFormation::"),
     ("shared/core/src/template/cloudformation_only/instances.rs", "AWS::CloudFormation::"),
     // A hint gives it as an example.
     ("shared/core/src/provider/choice.rs", "AWS::Lambda::Function"),
     // cdkd writes these resources into templates of its own.
-    ("shared/core/src/release/mod.rs", "AWS::CloudFormation::WaitConditionHandle"),
-    ("shared/core/src/references/proxy.rs", "AWS::CloudFormation::WaitConditionHandle"),
-    ("shared/core/src/provider/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
+    ("shared/core/src/release/import_template.rs", "AWS::CloudFormation::WaitConditionHandle"),
+    ("shared/core/src/references/proxy/mod.rs", "AWS::CloudFormation::WaitConditionHandle"),
+    ("shared/core/src/provider/single_resource_stack/outputs.rs", "AWS::SecretsManager::Secret"),
     // These write templates for CloudFormation.
     ("shared/core/src/template/for_cloudformation/probes.rs", "AWS::SecretsManager::Secret"),
-    ("shared/core/src/template/macros/mod.rs", "Custom::Application"),
+    ("shared/core/src/template/macros/withheld.rs", "Custom::Application"),
 ];
 
 #[test]

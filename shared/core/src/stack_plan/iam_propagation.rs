@@ -1,7 +1,7 @@
 //! Finds the resources that may use something which the same run has only just created or changed.
 //!
 //! AWS is eventually consistent: it takes some seconds until all services know a new role or policy. So an error may
-//! only mean that something new is not visible yet. The deploy (`lifecycle/apply.rs`) uses two sets to tell where:
+//! only mean that something new is not visible yet. The deploy (`lifecycle/apply/mod.rs`) uses two sets to tell where:
 //! `with_new_permissions` for roles and policies (requirements P18 and P25), and `with_new_dependencies` for new
 //! resources of any type (requirement P29).
 

@@ -5,7 +5,7 @@
 //! `New` gets the resource with an *arrival*. The record of `Old` keeps a *departure*: an entry in its list of pending deletes that
 //! retains the resource. `docs/reference/errors/CannotMove.md` describes the steps of a move.
 //!
-//! `run/moves/changes.rs` makes both notes. They are in the resource's field `metadata.cdkd`, which `cdkd_metadata`
+//! `run/moves/changes/` makes both notes. They are in the resource's field `metadata.cdkd`, which `cdkd_metadata`
 //! reads and `change_cdkd_metadata` writes. The clean-up of `Old` removes the departure once `New` has published its
 //! outputs, and the commit of `New` removes the arrival. A rename within one stack has only an arrival.
 //!

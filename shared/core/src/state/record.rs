@@ -25,7 +25,7 @@
 //! - A `List` is a `Field` with a list, whose elements are `Field`s too.
 //! - `Verbatim` writes an object back as it was read.
 //!
-//! The fields about other stacks are explained with their accessors: imports, exports and proxy stacks in `references.rs`, and
+//! The fields about other stacks are explained with their accessors: imports, exports and proxy stacks in `references/`, and
 //! `origins`, `exposed` and `holds` in `provenance.rs`.
 //!
 //! - `parse` reads a record, and refuses a damaged or newer one.

@@ -3,9 +3,9 @@
 //! An expression for which a deploy would report an error evaluates to an unknown value here. Two kinds of callers need
 //! that:
 //!
-//! - `template/macros` and `assembly/templates/macros.rs` read a template before its macros have run. For example, an
+//! - `template/macros` and `assembly/templates/macros/mod.rs` read a template before its macros have run. For example, an
 //!   output may refer to a resource that only the macro of SAM adds.
-//! - `local/app.rs` and `assembly/manifests/resource.rs` read a template outside of a deploy, where a parameter may
+//! - `local/app/parameters.rs` and `assembly/manifests/resource.rs` read a template outside of a deploy, where a parameter may
 //!   have no value.
 
 use serde_json::{Map, Value};

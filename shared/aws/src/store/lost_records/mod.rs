@@ -1,7 +1,7 @@
 //! Finds state records that are [lost]: somebody has deleted or overwritten the version that cdkd wrote last. A deploy
 //! from such a record would create resources twice or forget them, so runs refuse it.
 //!
-//! This module reads the evidence from S3, and `revision/lost.rs` in `shared/core` decides. The cheap evidence is the
+//! This module reads the evidence from S3, and `revision/lost/mod.rs` in `shared/core` decides. The cheap evidence is the
 //! record itself and the *traces*: the revisions and history entries that earlier deploys have left. A deploy reads the
 //! S3 versions of the record only if the cheap evidence raises a doubt.
 //!

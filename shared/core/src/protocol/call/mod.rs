@@ -4,7 +4,7 @@
 //! *outcome* with the changes for the state record. A try that got no response is repeated with the same client token. A try that
 //! failed is retried with a new token (requirements P1, P3, P7). [`Recover`] continues a call that a dead invocation left open.
 //!
-//! Both are [`Machine`]s: they return the next request to make, and their caller, `lifecycle/calls.rs`, passes back the
+//! Both are [`Machine`]s: they return the next request to make, and their caller, `lifecycle/calls/effects.rs`, passes back the
 //! replies. Both leave a single try to `Carry`. Start at [`Call`], which decides whether another try follows.
 //!
 //! - `carry` carries out one try.

@@ -4,7 +4,7 @@
 //! stack that exports it. The caller reads the records of the [`Resolver::producers`] and passes them to
 //! [`Resolver::verify`], because the index may be outdated (requirement E19). If names are still missing, the caller
 //! passes all records of the region to [`Resolver::scan`]. That caller is in
-//! `shared/aws/src/references/mod.rs`.
+//! `shared/aws/src/references/exports.rs`.
 //!
 //! For example, `App` imports `VpcId`, and the index says that `Network` exports it. If the record of `Network` agrees,
 //! the value is found. If the export has moved to `Shared`, the scan finds it there, and the caller corrects the index.

@@ -13,7 +13,7 @@
 //! the outputs of its single-resource template under names that begin with `CdkdRemains` and a digest of `Db`.
 //!
 //! To change the stack, read its `UnadoptedResources` with `from_template`, edit them with `insert` or `advance_removal`,
-//! and write them into the next template with `add_to`. `shared/aws/src/providers/adoption/unadopted.rs` does that.
+//! and write them into the next template with `add_to`. `shared/aws/src/providers/adoption/unadopted/` does that.
 //!
 //! - `adoption` builds the first set of unadopted resources.
 //! - `custom_resources` writes the properties of a custom resource.

@@ -3,7 +3,7 @@
 //!
 //! The check has two stages, so that a normal deploy costs only one listing. [`may_be_foreign_upload`] and [`Traces::contradict`]
 //! look at what a run reads anyway. Only if one of them is suspicious does [`examine`] decide, from the S3 versions of
-//! the record. `store/lost_records.rs` in `shared/aws` fetches these versions and calls it.
+//! the record. `store/lost_records/` in `shared/aws` fetches these versions and calls it.
 //!
 //! For example, somebody deletes the `state.json` of a deployed stack. Its history entries and saved templates (its
 //! *traces*) are still in the bucket, which is suspicious. The last S3 version of the record still has resources, so

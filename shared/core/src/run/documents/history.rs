@@ -105,7 +105,7 @@ pub enum Removal {
         to: ResourceLocation,
         /// The state of the resource, if it has data. A later destroy of its new stack may leave the resource in AWS,
         /// and a rollback then needs this state. It is also `None` if the resource could not be recognized after such a
-        /// destroy (`may_outlive_stack` in `run/history.rs`).
+        /// destroy (`may_outlive_stack` in `run/history/changes.rs`).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state: Option<Box<ResourceState>>,
     },

@@ -53,7 +53,7 @@ pub struct Mapping {
     /// The entries for this account and region.
     pub own: Vec<Entry>,
     /// The entries for other accounts and regions, each with its environment, such as `123456789012/eu-west-1`. They
-    /// move nothing. `unmade.rs` refuses the run if one of them fits its stacks, and so has the wrong environment.
+    /// move nothing. `unmade/mod.rs` refuses the run if one of them fits its stacks, and so has the wrong environment.
     pub foreign: Vec<(Entry, String)>,
 }
 

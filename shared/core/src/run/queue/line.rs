@@ -6,7 +6,7 @@
 //!
 //! A deploy stores its document before it has to wait, so that later runs cannot overtake it. The document has three
 //! stages: the run reads its assembly (`while_reading`), publishes its assets (`while_publishing`), and asks for its
-//! locks (`new`). `functions/save-state/src/locking/line.rs` reads and writes the documents.
+//! locks (`new`). `functions/save-state/src/locking/line/mod.rs` reads and writes the documents.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

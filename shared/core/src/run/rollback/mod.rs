@@ -8,7 +8,7 @@
 //! 2. [`selection`] decides which stacks go back, and to which revisions.
 //! 3. [`resources`] decides which physical resources each stack gets, and `moves` which of them have to move back.
 //!
-//! `functions/read-assembly/src/rollback.rs` takes these steps, and `request` is its way into the first. The moves
+//! `functions/read-assembly/src/rollback/mod.rs` takes these steps, and `request` is its way into the first. The moves
 //! are decided later, in `resolve`.
 
 pub mod attempts;

@@ -4,7 +4,7 @@
 //! The `resolve` function calls [`UnplannedStack::plan`] once it has looked up the values that the stack imports.
 //!
 //! A *withdrawn* export is one that this run removes. A *retired* export has left the template, but stays for the
-//! stacks that still import it; see `references/retired_exports.rs`. A stack and its nested stacks form a *tree*, and
+//! stacks that still import it; see `references/retired_exports/`. A stack and its nested stacks form a *tree*, and
 //! `parts` has the changes to the outputs, exports and imports of each stack in the tree.
 
 use std::collections::BTreeSet;

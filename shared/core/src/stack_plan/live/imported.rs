@@ -1,7 +1,7 @@
 //! Finds the properties that a deploy has to set after it has imported an existing resource.
 //!
 //! An imported resource was not created from the template, so any property may differ from it. Here `wanted` are the
-//! properties of the template, and `found` are those that AWS has returned. `lifecycle/adoption/record.rs` marks the
+//! properties of the template, and `found` are those that AWS has returned. `lifecycle/adoption/record/import.rs` marks the
 //! differing properties as changed by hand, which makes the next update set them.
 
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@
 //! calls:
 //!
 //! - `run/steps/turn.rs` calls `leave_to_others`, which takes the item out of `step.before`.
-//! - The update starts from the record, which still has the item. So `lifecycle/apply.rs` calls `with_planned_lists`,
+//! - The update starts from the record, which still has the item. So `lifecycle/apply/mod.rs` calls `with_planned_lists`,
 //!   which copies the lists from `step.before`.
 //!
 //! A `ListedResources` describes one such list of a type: its name, the type of its items, and the property in which an item

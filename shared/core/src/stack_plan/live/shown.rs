@@ -134,7 +134,7 @@ fn is_safe_document(path: &[String]) -> bool {
 }
 
 /// Whether the value at a path is arbitrary user data, such as an environment variable, or is inside such data.
-/// `compare.rs` also asks this, because AWS does not interpret such a value. So a change here also changes which
+/// `compare/walk.rs` also asks this, because AWS does not interpret such a value. So a change here also changes which
 /// differences count as drift.
 pub(super) fn is_user_defined(schema: &TypeSchema, path: &[String]) -> bool {
     if path.iter().any(|name| USER_DATA_MEMBERS.contains(&name.to_lowercase().as_str())) {

@@ -1,7 +1,7 @@
 //! Finds the operations in the JSON patch of an update that AWS would refuse, because the property can only grow. An
 //! example is the engine version of a database.
 //!
-//! `lifecycle/update.rs` skips such an operation in a rollback, as CloudFormation does. The state record still gets the
+//! `lifecycle/update/patch.rs` skips such an operation in a rollback, as CloudFormation does. The state record still gets the
 //! earlier value, so that the earlier version of the app can be deployed. Any other update skips it only if the record
 //! already has the lower value.
 

@@ -1,6 +1,6 @@
 //! Computes the steps that roll back a failed deploy, by comparing the state record from before the run with the current one.
 //!
-//! `lifecycle/rollback/restore.rs` asks for the steps and carries them out. They are not stored, so a rollback that is
+//! `lifecycle/rollback/restore/mod.rs` asks for the steps and carries them out. They are not stored, so a rollback that is
 //! interrupted is simply computed again. A deploy is rolled back only before it has published its outputs. Until then
 //! it has deleted nothing, except to make room for a replacement.
 

@@ -1,7 +1,7 @@
 //! Traces the value of an export to the resources that it comes from, through nested stacks and imports (requirement E48).
 //!
 //! The result is called its *provenance*, and is stored with the export when a deploy publishes it
-//! (`run/steps/publish.rs`). It lets cdkd refuse the delete of a resource whose ARN another stack uses. The trace
+//! (`run/steps/publish/`). It lets cdkd refuse the delete of a resource whose ARN another stack uses. The trace
 //! evaluates the output's expression, and watches which values it asks for.
 //!
 //! For example, the stack `Data` exports the ARN of a table, and `Api` imports that ARN and exports it again. The

@@ -5,7 +5,7 @@
 //! once, and never updates it. If the exported resource were replaced, the consumer would keep the old ARN. So cdkd
 //! refuses to delete that resource, and warns if a value changes.
 //!
-//! `judge` calls `refusals` and `warnings` for the plan. `lifecycle/apply.rs` calls `check_removal` during the deploy.
+//! `judge` calls `refusals` and `warnings` for the plan. `lifecycle/apply/replacement.rs` calls `check_removal` during the deploy.
 
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Finds the uses of an attribute that would not work if its value were replaced by a dynamic reference.
 //!
 //! cdkd may keep an attribute of a custom resource in Secrets Manager, and record only a dynamic reference to it
-//! (`secrets/attribute_store.rs`). Two uses in a template need special care then:
+//! (`secrets/attribute_store/`). Two uses in a template need special care then:
 //!
 //! - `Fn::Split` would split the reference instead of the value. So cdkd has to know the delimiters, and keeps each
 //!   part of the value by itself.

@@ -2,7 +2,7 @@
 //!
 //! Each account has its own installation of cdkd, which deploys only to that account. So `cdkdctl` assumes a role in
 //! each account, starts one run (a Step Functions execution) there in the order of the dependencies, and merges the
-//! results. `request.rs` calls this.
+//! results. `request/mod.rs` calls this.
 //!
 //! A run that has ended is an `Ended`. Its `result` is the JSON of `result.json`, and its `view` is that JSON parsed.
 //! For a dry run, the field `shown` of that JSON has the plans of the stacks.

@@ -156,7 +156,7 @@ pub(crate) fn resource_deleted_by_failed_run(
 
 impl UnplannedStack {
     /// Whether a record of the stack lists an `Fn::ImportValue` or an `Fn::GetStackOutput` that the templates do not
-    /// have. `run/plan/refusals/readers.rs` then treats the stack as one that uses old values. `has_left_over_imports`
+    /// have. `run/plan/refusals/readers/waiting.rs` then treats the stack as one that uses old values. `has_left_over_imports`
     /// checks only for `Fn::ImportValue`.
     pub fn has_left_over_reads(&self) -> bool {
         let outputs_in_templates = self.reads().outputs;

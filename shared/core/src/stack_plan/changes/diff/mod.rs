@@ -5,7 +5,7 @@
 //! - [`complete_patch`] and [`keep_items_of_others`] adjust the patch to the *live model*: the properties that Cloud Control
 //!   reads from AWS, and to which it applies the patch.
 //!
-//! The planner uses `comparable` to find changes. The deploy builds and adjusts the patch in `lifecycle/update.rs`.
+//! The planner uses `comparable` to find changes. The deploy builds and adjusts the patch in `lifecycle/update/patch.rs`.
 //!
 //! A property is *sent* if the patch has an operation for it. A read does not return a *write-only* property, such as a
 //! password. A change of a *create-only* property replaces the resource.
