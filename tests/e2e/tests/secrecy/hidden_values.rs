@@ -257,6 +257,30 @@ fn a_plain_no_echo_parameter_is_not_sent_and_the_commands_of_the_hint_work() {
 }
 
 #[test]
+fn the_hint_for_a_plain_no_echo_parameter_hides_the_secret_of_another_stack() {
+    let world = world();
+    let stack = |name: &str, is_token_secret: bool| {
+        let parameters = json!({
+            "Password": { "Type": "String", "NoEcho": true },
+            "Token": { "Type": "String", "NoEcho": is_token_secret },
+        });
+        let resources = json!({ "Used": setting(&json!({ "Ref": "Token" })) });
+        Stack::new(name, &json!({ "Parameters": parameters, "Resources": resources }))
+    };
+    let app = folder(&world, "HintOfTwo", &App::from([stack("HintFirst", false), stack("HintSecond", true)]));
+
+    let mut command = vec!["deploy", text(&app)];
+    for parameter in
+        ["HintFirst:Password=typed-one", "HintFirst:Token=ordinary", "HintSecond:Token=typed-two"]
+    {
+        command.extend(["--parameters", parameter]);
+    }
+    let said = run(world.aws.api(), &command).refuses("HintFirst/Password");
+    assert!(!said.contains("typed-"), "{said}");
+    assert!(said.contains("HintFirst:Token=ordinary") && said.contains("HintSecond:Token=VALUE"), "{said}");
+}
+
+#[test]
 fn a_scrub_finds_a_typed_url_and_names_its_upload() {
     let world = world();
     let name = "TypedUrl";
