@@ -1,8 +1,15 @@
 //! Converts the physical id in a state record to the *identifier* by which Cloud Control finds the resource.
 //!
-//! The two differ if Cloud Control has not created the resource. CloudFormation uses what `Ref` returns, and the
-//! command line tool (go-to-k/cdkd, whose records cdkd takes over) has forms of its own. For example, it records a Glue
-//! table as `database|table`, while Cloud Control wants `catalog|database|table`.
+//! The two can differ if Cloud Control has not created the resource:
+//!
+//! | created by | form of the physical id | converted by |
+//! |---|---|---|
+//! | Cloud Control | the identifier | nothing |
+//! | CloudFormation | what `Ref` returns | `identifier_of_adopted` in the adoption, later `converted_identifier` |
+//! | the command line tool | often a form of its own | `unrecorded_identifier`, or else `converted_identifier` |
+//!
+//! The command line tool is go-to-k/cdkd, whose records cdkd takes over. For example, it records a Glue table as
+//! `database|table`, while Cloud Control wants `catalog|database|table`.
 
 use serde_json::Value;
 
@@ -17,9 +24,6 @@ use crate::value::MASK;
 /// Returns the type and the identifier of each physical resource of a state. Most states have one, but an
 /// `AWS::IAM::Policy` has one per role. A resource in a single-resource stack has the name of that stack as its
 /// identifier.
-///
-/// In a record before version 7, a state does not say which API has created the resource. The form of its physical id
-/// then has to be worked out.
 pub fn identifiers(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let mut identifiers = Vec::new();
     for (type_name, recorded) in identifiers_on_record(state) {
@@ -61,16 +65,25 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
         return state.cloud_control_parts();
     }
 
-    if state.stack().is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
+    let is_managed_by_cloudformation = state.stack().is_some();
+    if is_managed_by_cloudformation || single_resource_stack::is_made_by_cloudformation(type_name) {
         let identifiers = identifiers_outside_cloud_control(state).into_iter();
         return identifiers.map(|identifier| (type_name.to_owned(), identifier.into())).collect();
     }
 
-    match derived_identifier(state) {
-        Some(identifier) => vec![(type_name.to_owned(), identifier)],
-        // A resource that is not expanded is its own only part, with the physical id as its identifier.
-        None => state.cloud_control_parts(),
+    // The model has the recorded properties and attributes.
+    let model = state.model();
+    if let Some(identifier) = unrecorded_identifier(state, &model) {
+        return vec![(type_name.to_owned(), identifier)];
     }
+    if !is_physical_id_known_as_identifier(state)
+        && let Some(identifier) = converted_identifier(state, &model)
+    {
+        return vec![(type_name.to_owned(), identifier)];
+    }
+    // The physical id is the identifier, or nothing better is known. A state that lists no parts is its own only part,
+    // so this returns its type and its physical id.
+    state.cloud_control_parts()
 }
 
 /// Returns the identifiers of a resource that CloudFormation manages, or whose type only CloudFormation supports.
@@ -85,37 +98,33 @@ fn identifiers_outside_cloud_control(state: &ResourceState) -> Vec<String> {
     }
 }
 
-/// Works out the identifier of a resource whose physical id may have another form. Returns `None` if the physical id is to be used.
-fn derived_identifier(state: &ResourceState) -> Option<PhysicalId> {
-    let type_name = state.type_name();
-    let physical_id = state.id();
-    // The model has the recorded properties and attributes.
-    let model = state.model();
-
-    // The command line tool has not recorded the id of some security group rules. Such a rule is identified by its
-    // properties instead.
+/// Returns a substitute for an id or an ARN that the command line tool has not recorded, or `None` for other resources.
+fn unrecorded_identifier(state: &ResourceState, model: &Value) -> Option<PhysicalId> {
+    // A security group rule without a recorded id is identified by its properties instead.
     if model.get("Id").is_none()
-        && let Some(rule) = deletes::rule_identifier(type_name, physical_id, state.properties())
+        && let Some(rule) = deletes::rule_identifier(state.type_name(), state.id(), state.properties())
     {
         return Some(rule.into());
     }
-    // Neither has the tool recorded some ARNs, such as that of an AppSync data source.
-    if let Some(arn) = unrecorded_arn(state, &model) {
-        return Some(arn.into());
-    }
+    // Some ARNs are missing too, such as that of an AppSync data source.
+    unrecorded_arn(state, model).map(Into::into)
+}
 
-    // In these cases, the physical id is the identifier already.
-    if state.is_by_cloud_control() || facts(type_name).migration.physical_id_is_identifier {
-        return None;
-    }
+/// Whether the physical id is known to need no conversion. A record before version 7 does not say which API has created
+/// a resource, so `is_by_cloud_control` is false for it, and only the type can tell.
+fn is_physical_id_known_as_identifier(state: &ResourceState) -> bool {
+    state.is_by_cloud_control() || facts(state.type_name()).migration.physical_id_is_identifier
+}
 
-    let schema = schema::lookup(type_name)?;
+/// Works out the identifier of a resource whose physical id may have another form. Returns `None` if that fails.
+fn converted_identifier(state: &ResourceState, model: &Value) -> Option<PhysicalId> {
+    let schema = schema::lookup(state.type_name())?;
     if let Some(identifier) = tool_identifier(state) {
         return Some(identifier);
     }
     // The model may have all parts of the identifier. Otherwise the physical id has to supply what is missing.
-    schema::identifier(&schema, &model)
-        .or_else(|| schema::identifier_from_physical_id_and_model(&schema, physical_id, &model))
+    schema::identifier(&schema, model)
+        .or_else(|| schema::identifier_from_physical_id_and_model(&schema, state.id(), model))
         .map(Into::into)
 }
 

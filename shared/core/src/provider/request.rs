@@ -52,10 +52,13 @@ pub struct Intent {
     pub otherwise: Vec<Change>,
     /// Who carries out the call. Journals of earlier versions of cdkd do not say.
     pub provider: Option<ProviderKind>,
-    /// For a create, a name or identifier that no resource had before: it was generated, or a read found nothing
-    /// (requirement P2). If a failed create reports an identifier that contains it, that resource is the create's own.
-    /// An empty text means that the read has searched by other properties, which proves that any identifier is new.
-    /// `None` means that there is no such proof.
+    /// For a create, the proof that a resource which a failed call reports is the create's own (requirement P2):
+    ///
+    /// | value | what was known before the call | which reported identifier is new |
+    /// |---|---|---|
+    /// | `None` | nothing | none, as far as this field tells |
+    /// | a name or identifier | it was newly generated, or a read found no such resource | one that contains it |
+    /// | `PhysicalId::unknown()`, the empty text | the resource did not exist, but its identifier was not known | any |
     pub unused_name: Option<PhysicalId>,
     /// Some services answer a create with their latest existing resource. This is that resource's identifier before the
     /// first try. See `direct_calls::may_return_latest`.
@@ -144,19 +147,20 @@ pub fn mark(client_token: &str) -> &str {
 }
 
 /// Returns the body of a delete, which is normally null. If the delete needs the service's own API, as for a final
-/// snapshot, the body has both `WITH_SNAPSHOT` and `WITH_OPTIONS`, even if there are no options. For example, an ECR
-/// repository with `EmptyOnDelete` gets `{"Snapshot": false, "Options": {"force": true}}`.
+/// snapshot, the body has `WITH_SNAPSHOT` and `WITH_OPTIONS`. The presence of `WITH_OPTIONS` is what selects that API,
+/// so it is `{}` if there are no options. For example, an ECR repository with `EmptyOnDelete` gets
+/// `{"Snapshot": false, "Options": {"force": true}}`.
 pub(crate) fn delete_body(state: &ResourceState, takes_snapshot: bool) -> Value {
     let type_name = state.type_name();
     let properties = state.properties();
     let options = deletes::options(type_name, properties, takes_snapshot);
 
     // A security group rule without a recorded id can only be revoked by its properties.
-    let lacks_id = state.model().get("Id").is_none()
+    let is_rule_without_id = state.model().get("Id").is_none()
         && deletes::rule_identifier(type_name, state.id(), properties).is_some();
     let has_options = options.is_object();
     let is_unsupported_by_cloud_control = is_made_by_cloudformation(type_name);
-    let needs_service_api = has_options || lacks_id || is_unsupported_by_cloud_control;
+    let needs_service_api = has_options || is_rule_without_id || is_unsupported_by_cloud_control;
 
     // If a CloudFormation stack manages the resource, CloudFormation deletes it, so no direct call is needed.
     let is_direct_delete = needs_service_api && state.stack().is_none();

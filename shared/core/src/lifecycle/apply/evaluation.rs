@@ -12,7 +12,7 @@ use crate::name::PhysicalId;
 use crate::protocol::call::{attributes, permission_interval};
 use crate::protocol::recorded::put;
 use crate::provider::{Subject, choose, schema_of};
-use crate::references::unadopted::Address;
+use crate::references::unadopted;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::stack_plan::ownership::has_generated_id;
@@ -35,9 +35,13 @@ impl Deploy<'_> {
             })
             .await?;
 
-        let is_unadopted = self.is_in_cloudformation_stack(step);
-        stack_plan::check_without_cloud_control(&resource.type_name, &evaluated_properties, is_unadopted)
-            .map_err(|error| error.location(&location))?;
+        let is_in_cloudformation_stack = self.is_in_cloudformation_stack(step);
+        stack_plan::check_without_cloud_control(
+            &resource.type_name,
+            &evaluated_properties,
+            is_in_cloudformation_stack,
+        )
+        .map_err(|error| error.location(&location))?;
 
         let dependencies = self.needs.get(address).cloned().unwrap_or_default();
         let is_unfinished =
@@ -51,6 +55,17 @@ impl Deploy<'_> {
 
         let mut body = stack_plan::with_stack_tags(&schema, body, &tags);
         schema::coerce(&schema, &mut body);
+
+        // An update must not turn into a replacement unchecked if other stacks may use the resource, or if its data is
+        // protected. The *consent* is that `allow_replacement` succeeds.
+        let replacement_needs_consent = step.needs_consumer_check() || step.refuses_replacement;
+        // The plan of a rollback retains the resources that the rollback may not delete (`retain_undeletable`),
+        // whatever the template's `UpdateReplacePolicy` says.
+        let is_rollback = self.rollback_resources.is_some();
+        let retains_replaced = is_rollback && step.retains();
+        // A rollback, or a repeat of the last successful deploy, asks for nothing new. So a change that AWS cannot undo
+        // may stay.
+        let was_deployed_before = self.is_return_to_earlier_version;
 
         Ok(Some(Target {
             address,
@@ -67,10 +82,10 @@ impl Deploy<'_> {
             permission_interval: permission_interval(self.count_with_new_permissions(step)),
             has_new_dependencies: self.new_dependencies.contains(address),
             wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
-            replacement_needs_consent: step.needs_consumer_check() || step.refuses_replacement,
+            replacement_needs_consent,
             state_to_restore: None,
-            retains_replaced: self.rollback_resources.is_some() && step.retains(),
-            was_deployed_before: self.is_return_to_earlier_version,
+            retains_replaced,
+            was_deployed_before,
             used_attributes: self.used_attributes(step),
         }))
     }
@@ -82,9 +97,10 @@ impl Deploy<'_> {
             return true;
         }
 
-        // Some resources cannot be adopted, and stay there until they are replaced. Only these have an `Address`.
+        // Some resources cannot be adopted, and stay there until they are replaced. Only their states name a place in
+        // that stack, as `Stack#LogicalId`.
         let was_left_unadopted =
-            step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
+            step.before.as_ref().is_some_and(|state| unadopted::Address::from_state(state).is_some());
         was_left_unadopted && step.operation != Operation::Replace
     }
 
@@ -129,16 +145,20 @@ impl Deploy<'_> {
                 continue;
             }
 
-            match evaluated {
-                // The next round evaluates with the attributes that were read.
-                Err(error) if self.read_missing_attributes(&error).await? => {}
-                evaluated => return evaluated,
+            let error = match evaluated {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let may_succeed_now = self.read_and_record_missing_attributes(&error).await?;
+            if !may_succeed_now {
+                return Err(error);
             }
         }
     }
 
-    /// Reads the attributes whose absence has made an evaluation fail. Returns whether it may succeed now.
-    async fn read_missing_attributes(&self, error: &Error) -> Result<bool> {
+    /// Reads from AWS the attributes whose absence has made an evaluation fail, and adds them to the record. Returns
+    /// whether the evaluation may succeed now.
+    async fn read_and_record_missing_attributes(&self, error: &Error) -> Result<bool> {
         let engine = self.engine;
         let missing_attributes = stack_plan::readable_missing_attributes(&engine.record(), error);
         let mut has_found_attribute = false;

@@ -28,9 +28,10 @@ impl Imported {
                 add_output_read(&mut reads, entry, &found.value);
             }
         }
+        // A read names its stack whether cdkd or CloudFormation manages it, and has to count once cdkd has adopted that
+        // stack. So `output_reads` gets all reads, and `cfn_output_reads` only marks those from CloudFormation.
         for (output, value) in &self.foreign_outputs {
             if let Some(entry) = entry_to_record(output, template_reads, account) {
-                // `output_reads` gets all reads, and `cfn_output_reads` marks those that came from CloudFormation.
                 reads.cfn_output_reads.insert(CfnOutputRead(entry.clone()));
                 add_output_read(&mut reads, entry, &Value::from(value.as_str()));
             }
@@ -45,6 +46,8 @@ impl Imported {
                 reads.imports.insert(found.import(name));
             }
         }
+        // An entry of `imports` names the producer's record, and a CloudFormation stack has none. So its exports go
+        // only into `cfn_imports`, by name and region.
         for (name, foreign) in &self.foreign_exports {
             if template_reads.exports.contains_key(name) {
                 let source_region = foreign.region.to_string();
@@ -65,6 +68,7 @@ impl Imported {
     /// lists them separately, because no import or read shows them.
     pub fn order_only_dependencies(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
         let known_producers = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
+        // A *later* value is known only after its producer's deploy in this run, such as the ARN of a new queue.
         let later_producers = self.later_exports.values().chain(self.later_outputs.values());
         let producers: BTreeSet<RecordKey> =
             known_producers.chain(later_producers).map(root_stack_of).collect();
@@ -88,7 +92,8 @@ impl Imported {
     }
 
     /// Computes the record's field `builtOn`. It has the digest of the imported value for each export that the record's
-    /// stack imports from a stack of cdkd.
+    /// stack imports from a stack of cdkd. The graph of stacks marks an import as stale if the export now has another
+    /// digest, and `holds::on_record` counts these values among those that the stack may hold.
     pub fn built_on(&self, record: &Record) -> Map<String, Value> {
         let imports = record.reads::<Import>().unwrap_or_default();
         let holds = record.holds();
@@ -96,15 +101,17 @@ impl Imported {
         let mut digests = Map::new();
         for import in imports {
             // The import gets no digest if this deploy has not got its value from a stack of cdkd.
-            let Some(found) = self.exports.get(import.export()) else { continue };
-            let new_digest = digest(&found.value);
+            let Some(export) = self.exports.get(import.export()) else { continue };
+            let new_digest = digest(&export.value);
 
             // `self` has the values for all nested stacks, so this stack may never have got the new value. For example,
             // the import has moved from this nested stack to another one. This record still lists the import, because
             // an old function with the earlier value waits for its delete. So the new digest is stored only if the
             // stack may hold the new value. In `holds`, a missing entry or digest stands for any value.
-            let may_be_new_value =
-                |held: &Provenance| held.value.as_ref().is_none_or(|held_digest| *held_digest == new_digest);
+            let may_be_new_value = |Provenance { value: held_digest, .. }: &Provenance| match held_digest {
+                Some(held_digest) => *held_digest == new_digest,
+                None => true,
+            };
             let may_hold_new_value = match holds.get(&import.export_name) {
                 Some(held_values) => held_values.iter().any(may_be_new_value),
                 None => true,

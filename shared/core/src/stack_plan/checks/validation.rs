@@ -150,12 +150,12 @@ fn secret_in_name(schema: &TypeSchema, property: &str) -> Error {
 /// - Direct calls of the service API deploy the resource, because Cloud Control lacks its type. They support only the
 ///   properties that cdkd knows, and no secrets.
 ///
-/// `is_unadopted` says that an adoption leaves the resource in its CloudFormation stack. A resource of the second kind
-/// then belongs to the first.
+/// `is_in_cloudformation_stack` says that the resource is in a stack that cdkd adopts, or was left there. An adoption
+/// leaves a resource of the second kind in that stack, so it then belongs to the first.
 pub(crate) fn check_without_cloud_control(
     type_name: &ResourceType,
     desired: &Node,
-    is_unadopted: bool,
+    is_in_cloudformation_stack: bool,
 ) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
 
@@ -164,7 +164,7 @@ pub(crate) fn check_without_cloud_control(
     let has_attributes = cloudformation_only::may_have_attributes(type_name)
         && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
     let needs_service_api = direct_calls::lacks_cloud_control(type_name);
-    let stays_in_cloudformation = is_unadopted && needs_service_api;
+    let stays_in_cloudformation = is_in_cloudformation_stack && needs_service_api;
 
     let is_deployed_by_cloudformation =
         has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name);

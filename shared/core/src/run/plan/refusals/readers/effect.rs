@@ -65,19 +65,20 @@ impl StackPlan {
     /// Returns the value that an output will have after the run.
     fn next_value(&self, path: &StackPath, output: &str) -> NextValue {
         let Some(deployment) = self.deployment() else { return NextValue::Removed };
-        let Some(part) = deployment.planned.parts.get(path) else { return NextValue::Removed };
-        let Some(entry) = part.listing.entries.get(output) else { return NextValue::Removed };
+        let Some(stack) = deployment.planned.parts.get(path) else { return NextValue::Removed };
+        let outputs = &stack.listing;
+        let Some(entry) = outputs.entries.get(output) else { return NextValue::Removed };
         match entry.value.stored() {
-            Ok(value) if !part.listing.may_change.contains_key(output) => NextValue::Known(value),
+            Ok(value) if !outputs.may_change.contains_key(output) => NextValue::Known(value),
             _ => NextValue::Unknown,
         }
     }
 
     /// Returns the effect of the plan on a reader that is not part of the run, or `None` if it is not affected.
     pub(super) fn effect_on(&self, reader: &Reader<'_>, deletes: &PlannedDeletes) -> Option<ReaderEffect> {
-        // For example, the reader has read the name of a table from `Api`, and the table has since moved to this stack,
-        // its `new_owner`. The table's `former_outputs` say in which outputs of `Api` it was. Only a delete of the
-        // table affects the reader.
+        // If the resource behind the value has moved to this stack, only its delete affects the reader, because the
+        // output belongs to another stack. For example, the reader has read the name of a table from `Api`, and this
+        // stack is the table's `new_owner`. The table's `former_outputs` say which outputs of `Api` named the table.
         if reader.new_owner.is_some() {
             let is_deleted =
                 self.possibly_deleted_states().any(|state| reader.may_have(&state.former_outputs()));
@@ -93,12 +94,14 @@ impl StackPlan {
             return None;
         }
 
-        // The reader may have missed a deploy, and still have the name of a table that was replaced since. No record
-        // says which resource such an earlier value refers to. So if the reader has an earlier value (`Different`), any
-        // delete may affect it. If its record does not say (`Unknown`), only the delete of a leftover counts.
+        // The reader may have missed a deploy, and still have the name of a table that was replaced since.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
+            // The reader is known to have an earlier value. No record says which resource that value names, so any
+            // delete may affect the reader.
             Match::Different => !deletes.by_stack.is_empty(),
+            // Nothing shows that the reader has an earlier value, so it is judged by the current value below. Only the
+            // delete of a leftover counts here, because an earlier value may name it while the current one does not.
             Match::Unknown => self.deletes_leftovers(),
         };
         if may_lose_earlier_value {
