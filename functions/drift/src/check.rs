@@ -159,7 +159,11 @@ impl Checker<'_> {
 
         // A lost record would hide resources from the check. Only the records themselves can raise that doubt here.
         let no_traces = None;
-        self.invocation.state.lost_records().refuse_if_doubtful_and_lost(self.key, &tree, no_traces).await?;
+        self.invocation
+            .state
+            .lost_records()
+            .refuse_if_suspicious_and_lost(self.key, &tree, no_traces)
+            .await?;
 
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
@@ -182,7 +186,7 @@ impl Checker<'_> {
                 ReadOutcome::Exists(findings) => {
                     // An observation stays until the resource is deployed again or its drift is accepted, so that each
                     // check compares with the same values.
-                    if observations.earlier_model(resource).is_none() {
+                    if observations.model_of(resource).is_none() {
                         let mut observation = observation_from_model(resource, &findings.model);
                         hide_marked_properties(&record, resource, &mut observation);
                         new_observations.set(resource, observation);

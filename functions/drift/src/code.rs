@@ -17,7 +17,7 @@ impl StackReading<'_> {
     pub async fn compare_code(&self, resource: &Resource, state: &ResourceState, findings: &mut Findings) {
         let Some(deployed_source) = CodeSource::from_state(state) else { return };
         let comparison =
-            self.compare_with_source(resource, deployed_source, self.observations.code_hash(resource)).await;
+            self.compare_with_source(resource, deployed_source, self.baseline.code_hash(resource)).await;
 
         findings.is_code_compared =
             matches!(comparison, Ok(CodeComparison::Same(_) | CodeComparison::Differs));
@@ -51,7 +51,7 @@ impl StackReading<'_> {
         // This check has a hash only if it has found the function's code unchanged. Otherwise an earlier check's hash
         // serves.
         let deployed_hash =
-            function_findings.code_hash.as_ref().or_else(|| self.observations.code_hash(published.function));
+            function_findings.code_hash.as_ref().or_else(|| self.baseline.code_hash(published.function));
         let mut version_findings = Findings::default();
         match self.compare_with_source(version, deployed_source, deployed_hash).await {
             Ok(CodeComparison::Same(_)) => {}

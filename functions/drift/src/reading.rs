@@ -17,7 +17,7 @@ use cdkd_core::drift::secrets::{StackSecrets, secrets_of};
 use cdkd_core::stack_plan::changes::snapshots::published_function;
 use cdkd_core::stack_plan::live::compare::{Differences, compare};
 use cdkd_core::stack_plan::live::owners::{
-    has_difference_in_resource_list, list_item_resources, with_lists_of_others, without_other_resources,
+    has_difference_in_resource_list, list_item_resources, remove_foreign_list_items, with_lists_of_others,
 };
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::{Record, ResourceState};
@@ -41,7 +41,7 @@ pub(crate) struct StackReading<'r> {
     pub checker: &'r Checker<'r>,
     pub record: &'r Record,
     /// What AWS had at an earlier check. The comparison uses it besides the recorded properties.
-    pub observations: &'r DriftBaseline,
+    pub baseline: &'r DriftBaseline,
     /// Masks the secrets in everything that is read. It also knows the values that the secrets had before a rotation.
     pub secrets: StackSecrets,
     /// Reads the current values of the secrets. Unlike `secrets`, it serves the comparison: `rotation` uses it to find
@@ -64,8 +64,8 @@ pub(crate) struct PublishedVersion<'v> {
 }
 
 impl<'v> PublishedVersion<'v> {
-    /// Returns `None` unless `version` is a Lambda version whose function is among `resources`. `outcomes` has the result
-    /// for each of `resources`.
+    /// Returns `None` unless `version` is a Lambda version whose function is among `resources`, and has not changed on
+    /// record since the version was published. `outcomes` has the result for each of `resources`.
     fn find(
         record: &'v Record,
         version: &'v Resource,
@@ -86,11 +86,7 @@ impl<'v> PublishedVersion<'v> {
 
 impl<'r> StackReading<'r> {
     /// Prepares the pass by reading the stack's secrets.
-    pub async fn begin(
-        checker: &'r Checker<'r>,
-        record: &'r Record,
-        observations: &'r DriftBaseline,
-    ) -> Self {
+    pub async fn begin(checker: &'r Checker<'r>, record: &'r Record, baseline: &'r DriftBaseline) -> Self {
         let invocation = checker.invocation;
         let region = &checker.key.region;
         let no_generated_secrets = &[];
@@ -107,7 +103,7 @@ impl<'r> StackReading<'r> {
         Self {
             checker,
             record,
-            observations,
+            baseline,
             secrets: StackSecrets::new(record, redactor),
             current_secrets: SecretReader::new(invocation, checker.run, region, record),
             downloads_until: system::now() + invocation.time_left(Duration::ZERO) / 3,
@@ -154,8 +150,7 @@ impl<'r> StackReading<'r> {
         add_to_outcomes(outcomes, setting_findings);
     }
 
-    /// Returns an entry for each resource, which is `None` unless the resource is a Lambda version whose function has
-    /// not changed on record since the version was published.
+    /// Returns the result of `PublishedVersion::find` for each resource.
     fn published_versions<'v>(
         &'v self,
         resources: &'v [Resource],
@@ -222,13 +217,16 @@ impl<'r> StackReading<'r> {
         list_items: &[Resource],
     ) -> Differences {
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-        let earlier_observation = self.observations.earlier_model(resource);
-        without_other_resources(resource, model, list_items);
+        let baseline_model = self.baseline.model_of(resource);
+        remove_foreign_list_items(resource, model, list_items);
         // The comparison ignores properties that the template does not set. For example, a security group may get all
         // its ingress rules from separate resources. `with_lists_of_others` then expects an empty list of rules, so
         // that a rule which was added by hand still shows.
         let with_all_lists = with_lists_of_others(resource, list_items);
-        compare(&schema, &with_all_lists.expected(earlier_observation), earlier_observation, model)
+        // The baseline serves twice. `expected` takes the values of accepted properties from it, and `compare` uses it
+        // to find changes of values that the template does not set.
+        let expected = with_all_lists.expected(baseline_model);
+        compare(&schema, &expected, baseline_model, model)
     }
 
     /// Reads a resource from AWS. Returns `None` if it does not exist. `schedule` is set for an EventBridge

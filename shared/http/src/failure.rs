@@ -5,7 +5,14 @@
 //!
 //! A request is retried, and a failure describes only its last try. For example, a create succeeds, its response is
 //! lost, and the retry is refused because the name exists. That refusal does not prove that nothing was created.
-//! `follows_lost_response` marks such a failure, and `for_change` makes its effect count as unknown.
+//! `follows_lost_response` marks such a failure. Callers that change a resource then apply
+//! `unknown_if_response_was_lost`. After a lost response, the last try counts as follows:
+//!
+//! | last try | as `send` returns it | after `unknown_if_response_was_lost` |
+//! |---|---|---|
+//! | refused for a permission or a quota | unknown | unknown |
+//! | refused for another reason | refused, with its code | unknown |
+//! | no response, or a server error | unknown | unknown |
 
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
@@ -71,21 +78,23 @@ impl Failure {
     ///
     /// A refusal for lack of a permission or a quota says nothing about that earlier try, so it becomes an unanswered
     /// request. Other refusals keep their code, from which a caller can learn what the earlier try did, as with
-    /// `AlreadyExistsException`. A caller that cannot tell applies `for_change`.
-    pub(crate) fn after_lost_response(self) -> Self {
+    /// `AlreadyExistsException`. A caller that cannot tell applies `unknown_if_response_was_lost`.
+    pub(crate) fn marked_as_following_lost_response(self) -> Self {
         let names_a_quota = ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
         // A code such as `RequestLimitExceeded` means throttling, and not a quota.
         let exceeds_quota = names_a_quota && !self.throttled();
         let leaves_effect_unknown = self.denied() || exceeds_quota;
         let failure = Self { follows_lost_response: true, ..self };
 
-        if leaves_effect_unknown { failure.for_change() } else { failure }
+        if leaves_effect_unknown { failure.unknown_if_response_was_lost() } else { failure }
     }
 
     /// Turns a refusal that follows a lost response into an unanswered request, because it does not prove that nothing
     /// has changed. Callers apply this to requests that change a resource.
+    ///
+    /// The unanswered request has `follows_lost_response` unset, so it looks as if only the lost try had been made.
     #[must_use]
-    pub fn for_change(self) -> Self {
+    pub fn unknown_if_response_was_lost(self) -> Self {
         // The failure stays as it is if no response was lost, so that the refusal is reliable, or if its effect is
         // already unknown.
         if !self.follows_lost_response || self.unknown() {
@@ -173,11 +182,11 @@ mod tests {
     #[test]
     fn a_refusal_after_a_lost_response_leaves_a_change_unknown() {
         let refusal = Failure::new(400, "ValidationError", "m");
-        assert!(!refusal.clone().for_change().unknown());
+        assert!(!refusal.clone().unknown_if_response_was_lost().unknown());
 
-        let repeated = refusal.after_lost_response();
+        let repeated = refusal.marked_as_following_lost_response();
         assert!(!repeated.unknown(), "a read has its answer");
-        assert!(repeated.for_change().unknown());
+        assert!(repeated.unknown_if_response_was_lost().unknown());
     }
 
     #[test]

@@ -174,7 +174,7 @@ pub async fn send(
     operation.build().invoke(request).await.map_err(|error| {
         let failure = Failure::from_sdk(&error);
         let has_lost_a_response = detector.0.load(Ordering::Relaxed);
-        if has_lost_a_response { failure.after_lost_response() } else { failure }
+        if has_lost_a_response { failure.marked_as_following_lost_response() } else { failure }
     })
 }
 

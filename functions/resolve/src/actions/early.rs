@@ -56,7 +56,7 @@ pub(crate) async fn plan_round(
         // A dropped export is one whose name another stack of the run may take.
         let dropped_exports = prepared.dropped();
         // The values that unfinished producers offer are not in their state records yet.
-        let offered_values = early_start.pending_stacks(&producers);
+        let offered_values = early_start.offered_values(&producers);
         let mut deployment = Box::pin(plan_alone(
             reader,
             run,
@@ -78,15 +78,18 @@ pub(crate) async fn plan_round(
         // `before_turn` adds the names of the values that this stack in turn offers to later stacks.
         let planned = deployment.planned.before_turn(prepared_stack);
 
-        // In the *handshake*, the stack writes into its state record which values it is about to import. The stacks of
-        // the run matter there only for exports that are withdrawn, and a new stack withdraws none. So all stacks are
-        // passed, although the handshake in the stack's turn gets only the changed ones.
+        // In the *handshake*, the stack writes into its state record which values it is about to import.
         let intent = DeployIntent { planned: &planned, config: config.deploy()?.stack(&key)? };
+        // The handshake in the stack's turn gets only the changed stacks. Here all will do, because they matter only
+        // for withdrawn exports, and a new stack withdraws none.
+        let stacks_of_run = config.stacks();
+        // A conflict is an error. The result is dropped, because the stack's turn makes the handshake again, and adds
+        // that result to its plan.
         (_, stack) = Box::pin(writer.deploy_handshake(
             run,
             &stack,
             intent,
-            config.stacks(),
+            stacks_of_run,
             dropped_exports,
             &offered_values,
         ))

@@ -74,7 +74,7 @@ impl Reader {
             lost_records.refuse_if_lost(&key).await?;
         }
         // This examines the S3 versions too, if the records or the traces look suspicious.
-        lost_records.refuse_if_doubtful_and_lost(&key, &stored_records, traces.as_ref()).await?;
+        lost_records.refuse_if_suspicious_and_lost(&key, &stored_records, traces.as_ref()).await?;
 
         // The digest in `stack.revision` is only a guess at the deployed revision, which let the read above start
         // early. The records name the revision that is really deployed. It is read now only if the guess was wrong.

@@ -98,7 +98,9 @@ pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imp
     Ok(planned.with_facts(facts))
 }
 
-/// Plans a single stack of a run. `staged` has the outputs of earlier stacks that are not in their state records yet.
+/// Plans a single stack of a run. `unpublished` has the outputs of earlier stacks that are not in their state records
+/// yet: those offered for early creates, or those staged while the run watches alarms.
+///
 /// `prepared` is what the step `prepare` has decided for this stack, and `dropped` are the exports whose names another
 /// stack of the run may take.
 pub(crate) async fn plan_alone(
@@ -107,14 +109,14 @@ pub(crate) async fn plan_alone(
     stack: &StackRef,
     config: &RunConfig,
     prepared: &PreparedStack,
-    staged: &PlannedStacks,
+    unpublished: &PlannedStacks,
     dropped: &DroppedExports,
 ) -> Result<Deployment> {
     let mut stack = Box::pin(load_for_planning(reader, run, stack, config, Lookups::default())).await?;
     follow_prepared(&mut stack, prepared);
 
     let view = reader.view_for_run(run, config.deploy()?);
-    let imported = view.import(stack.key(), &stack.reads(), staged, dropped).await?;
+    let imported = view.import(stack.key(), &stack.reads(), unpublished, dropped).await?;
     let planned = plan(reader, &stack, &imported).await?;
     Ok(Deployment { stack, planned })
 }

@@ -53,7 +53,8 @@ impl Writer {
     ///
     /// - `stacks_of_run` may still import an export that this stack removes, because the run deploys them too.
     /// - `dropped` are the exports whose names another stack of the run may take.
-    /// - `staged` has the producers whose new outputs only this run can see so far, because it still watches alarms.
+    /// - `unpublished` has the producers whose new outputs only this run can see so far: those offered for early
+    ///   creates, or those staged while the run watches alarms.
     pub async fn deploy_handshake(
         &self,
         run: &Run,
@@ -61,12 +62,12 @@ impl Writer {
         deploy: DeployIntent<'_>,
         stacks_of_run: Vec<RecordKey>,
         dropped: DroppedExports,
-        staged: &PlannedStacks,
+        unpublished: &PlannedStacks,
     ) -> Result<(HandshakeResult, StackRef)> {
         let mut intent = deploy.planned.intent();
-        // The handshake reads the record of each source (a stack whose values this one uses) again. Staged sources are
-        // left out, because their records do not have the new values yet, and this run holds their locks.
-        intent.sources.retain(|source| !staged.covers(&source.key));
+        // The handshake reads the record of each source (a stack whose values this one uses) again. Unpublished ones
+        // are left out, because their records do not have the new values yet, and this run holds their locks.
+        intent.sources.retain(|source| !unpublished.covers(&source.key));
         let session_work = Session::work_on(&self.invocation, run, stack, async |session| {
             let participant = Participant::open(session, stack, Some(deploy)).await?;
             let effects = HandshakeEffects::new(&self.invocation, vec![participant]);

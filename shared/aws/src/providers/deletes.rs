@@ -57,8 +57,7 @@ impl ServiceApis {
                 // delete a database whose status is `deleting`.
                 let earlier_delete = self.find_delete(region, type_name, identifier).await?;
                 let doing = format!("delete a resource of type {type_name}");
-                // `for_change` turns a refusal that follows a lost response into an unknown outcome.
-                earlier_delete.ok_or_else(|| refused(&failure.for_change(), &doing))
+                earlier_delete.ok_or_else(|| refused(&failure.unknown_if_response_was_lost(), &doing))
             }
         }
     }

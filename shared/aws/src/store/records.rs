@@ -33,7 +33,7 @@ pub struct Loaded {
     pub legacy_etag: Option<String>,
     /// Whether somebody other than cdkd may have uploaded this record, for example from a backup
     /// ([`lost::may_be_foreign_upload`]). Only the S3 versions can confirm that; `lost_records/` reads them.
-    pub(crate) is_doubtful: bool,
+    pub(crate) is_suspicious: bool,
 }
 
 /// The records of a stack and of its nested stacks by path, as they were read. The root has the empty path.
@@ -53,12 +53,11 @@ impl RecordTree {
         self.0.get("").map(|root| &root.record)
     }
 
-    /// Whether one of the records may not be what cdkd wrote last, or lists a nested stack that has no record. This is
-    /// unrelated to a *doubtful* resource, which may be gone.
-    pub(crate) fn is_doubtful(&self) -> bool {
+    /// Whether one of the records may not be what cdkd wrote last, or lists a nested stack that has no record.
+    pub(crate) fn is_suspicious(&self) -> bool {
         self.0
             .iter()
-            .any(|(path, loaded)| loaded.is_doubtful || self.lacks_nested_record(path, &loaded.record))
+            .any(|(path, loaded)| loaded.is_suspicious || self.lacks_nested_record(path, &loaded.record))
     }
 
     /// Whether `parent`, the record at `path`, lists a nested stack that has no record in this tree.
@@ -142,8 +141,14 @@ impl Records<'_> {
                 let record = (self.parse)(&object.body, key)?;
                 // cdkd stores a nonce in the metadata of each object that it writes. An upload by hand has none.
                 let has_nonce = object.nonce.is_some();
-                let is_doubtful = lost::may_be_foreign_upload(key, &record, object.last_modified, has_nonce);
-                return Ok(Some(Loaded { record, etag: Some(object.etag), legacy_etag: None, is_doubtful }));
+                let is_suspicious =
+                    lost::may_be_foreign_upload(key, &record, object.last_modified, has_nonce);
+                return Ok(Some(Loaded {
+                    record,
+                    etag: Some(object.etag),
+                    legacy_etag: None,
+                    is_suspicious,
+                }));
             }
 
             let legacy_key = key.legacy_state(&settings.prefix);
@@ -163,7 +168,7 @@ impl Records<'_> {
         if !is_in_region {
             return Ok(None);
         }
-        Ok(Some(Loaded { record, etag: None, legacy_etag: Some(object.etag), is_doubtful: false }))
+        Ok(Some(Loaded { record, etag: None, legacy_etag: Some(object.etag), is_suspicious: false }))
     }
 
     /// Returns the region that the legacy record of a stack names. Returns `None` if there is no such record, or if it

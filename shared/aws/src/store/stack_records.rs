@@ -43,8 +43,8 @@ pub struct StackRecordStore {
     pub has_failed_deploy: bool,
     /// Whether the records look as if somebody had overwritten one, or had deleted that of a nested stack. After
     /// `open`, the caller has to check that suspicion, as `Session::record` does. `open_checked` has checked it
-    /// already, and sets this to `false`. It has nothing to do with a doubtful resource.
-    pub(super) is_doubtful: bool,
+    /// already, and sets this to `false`.
+    pub(super) is_suspicious: bool,
 }
 
 impl Deref for StackRecordStore {
@@ -83,24 +83,24 @@ impl StackRecordStore {
         let lost_records = invocation.state.lost_records();
         let (tree, traces) =
             futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
-        lost_records.refuse_if_doubtful_and_lost(key, &tree, Some(&traces)).await?;
+        lost_records.refuse_if_suspicious_and_lost(key, &tree, Some(&traces)).await?;
         // *Traces* are the revisions and history entries of earlier deploys. If the npm tool `cdkd` destroys a stack,
         // it deletes the record, but the traces remain. `note_removal_by_tool` checks for that case, and keeps later
         // runs from taking the record for lost.
-        let has_traces_but_no_record = tree.root().is_none() && traces.contradict(tree.root());
+        let has_traces_but_no_record = tree.root().is_none() && !traces.is_empty();
         if has_traces_but_no_record {
             Box::pin(lost_records.note_removal_by_tool(key)).await?;
         }
 
         Ok(Self {
             has_failed_deploy: traces.has_failure_marker(),
-            is_doubtful: false,
+            is_suspicious: false,
             ..Self::new(invocation, key, tree, changes)
         })
     }
 
     fn new(invocation: &Invocation, key: &RecordKey, tree: RecordTree, changes: &[Change]) -> Self {
-        let is_doubtful = tree.is_doubtful();
+        let is_suspicious = tree.is_suspicious();
         let mut stored = BTreeMap::new();
         let mut etags_by_path = BTreeMap::new();
         for (path, Loaded { record, etag, legacy_etag: legacy, .. }) in tree.0 {
@@ -120,7 +120,7 @@ impl StackRecordStore {
             etags_by_path,
             deleted_paths: BTreeSet::new(),
             has_failed_deploy: false,
-            is_doubtful,
+            is_suspicious,
         }
     }
 

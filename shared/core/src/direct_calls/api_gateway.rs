@@ -69,14 +69,15 @@ pub(super) fn create_in_place(
 pub(super) struct MarkedType {
     pub list: Action,
     pub create: Action,
-    pub update: Action,
+    /// The update that sets the description, and so removes the mark.
+    pub remove_mark: Action,
     /// The fields of a response with the id and with the description.
     pub id_field: &'static str,
     pub description_field: &'static str,
     /// Returns the parameters that name the API of a resource with these properties.
     pub api_parameters: fn(&Value) -> Value,
     /// Returns the parameters that give the resource with this id the description of its properties.
-    pub update_parameters: fn(&Value, &str) -> Value,
+    pub remove_mark_parameters: fn(&Value, &str) -> Value,
     /// Returns the identifier for Cloud Control of the resource with this id.
     pub identifier: fn(&Value, &str) -> String,
 }
@@ -142,7 +143,7 @@ impl MarkedType {
             return Ok(false);
         }
 
-        match calls.call_or_refusal(self.update, (self.update_parameters)(properties, id))? {
+        match calls.call_or_refusal(self.remove_mark, (self.remove_mark_parameters)(properties, id))? {
             Ok(_) => Ok(true),
             Err(refusal) if is_busy(&refusal) => Ok(false),
             // A role may be allowed to create the resource but not to update it, because a create through Cloud Control

@@ -12,6 +12,7 @@ use crate::resource_types::Service::ApiGateway;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::ApiGateway::Deployment",
+    // `StageName` is left out, so that a deployment with a stage is created through Cloud Control.
     properties: &["Description", "RestApiId"],
     create: Some(|calls, deployment| {
         let id = MARKED.create(calls, deployment, (MARKED.api_parameters)(deployment))?;
@@ -24,15 +25,15 @@ pub(super) const TYPE: ServiceType = ServiceType {
 /// `EVERYDAY_UPDATES` lists this type with `move_stage`.
 pub(super) const STAGE: &str = "AWS::ApiGateway::Stage";
 
-/// A deployment has no tags, so a repeated create finds it by a token in its description.
+/// A deployment has no tags, so a repeated create finds it by the mark in its description.
 const MARKED: MarkedType = MarkedType {
     list: ApiGateway.idempotent("GetDeployments"),
     create: ApiGateway.action("CreateDeployment"),
-    update: ApiGateway.idempotent("UpdateDeployment"),
+    remove_mark: ApiGateway.idempotent("UpdateDeployment"),
     id_field: "id",
     description_field: "description",
     api_parameters: |deployment| json!({ "restApiId": deployment["RestApiId"] }),
-    update_parameters: |deployment, id| {
+    remove_mark_parameters: |deployment, id| {
         let patch = replacing_patch("/description", text(deployment, "Description"));
         json!({ "restApiId": deployment["RestApiId"], "deploymentId": id, "patchOperations": patch })
     },

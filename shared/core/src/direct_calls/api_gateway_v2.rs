@@ -80,11 +80,11 @@ pub(super) const INTEGRATION: ServiceType = ServiceType {
 const MARKED_INTEGRATION: MarkedType = MarkedType {
     list: ApiGatewayV2.idempotent("GetIntegrations"),
     create: ApiGatewayV2.action("CreateIntegration"),
-    update: ApiGatewayV2.idempotent("UpdateIntegration"),
+    remove_mark: ApiGatewayV2.idempotent("UpdateIntegration"),
     id_field: "IntegrationId",
     description_field: "Description",
     api_parameters,
-    update_parameters: description_update,
+    remove_mark_parameters: description_update,
     identifier,
 };
 

@@ -81,7 +81,7 @@ impl DriftBaseline {
     }
 
     /// Returns the properties that AWS had, if the resource has a baseline that still applies.
-    pub fn earlier_model(&self, resource: &Resource) -> Option<&Value> {
+    pub fn model_of(&self, resource: &Resource) -> Option<&Value> {
         Some(&self.valid_baseline(resource)?.model)
     }
 
@@ -161,8 +161,8 @@ mod tests {
         let mut observations = DriftBaseline::default();
         observations.set(&resource(30), json!({"DelaySeconds": 0}));
         let mut observations = DriftBaseline::parse(&observations.to_bytes()).unwrap();
-        assert_eq!(observations.earlier_model(&resource(30)), Some(&json!({"DelaySeconds": 0})));
-        assert_eq!(observations.earlier_model(&resource(60)), None);
+        assert_eq!(observations.model_of(&resource(30)), Some(&json!({"DelaySeconds": 0})));
+        assert_eq!(observations.model_of(&resource(60)), None);
         observations.retain([]);
         assert_eq!(
             (observations, DriftBaseline::parse(b"no JSON").unwrap()),

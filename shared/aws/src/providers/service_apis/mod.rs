@@ -181,10 +181,10 @@ impl ServiceApis {
     ) -> ProviderResult<ServiceResult> {
         let mut response = self.ask(request, task.region).await;
         // If the response to a change is lost and the SDK's next try is refused, the first try may still have taken
-        // effect. `for_change` turns such a refusal into an unknown outcome.
+        // effect.
         let is_read = http::needs_result(request.action);
         if !is_read {
-            response = response.map_err(Failure::for_change);
+            response = response.map_err(Failure::unknown_if_response_was_lost);
         }
 
         match response {

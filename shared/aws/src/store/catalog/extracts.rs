@@ -178,7 +178,7 @@ impl CatalogStore {
         };
 
         // Nothing suggests that somebody has overwritten this record, so its versions need not be listed.
-        if !loaded.is_doubtful {
+        if !loaded.is_suspicious {
             return Ok(Some(Extract::new(loaded.etag, &loaded.record)));
         }
 

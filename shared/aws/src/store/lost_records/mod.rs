@@ -3,14 +3,13 @@
 //!
 //! This module reads the evidence from S3, and `revision/lost/mod.rs` in `shared/core` decides. The cheap evidence is the
 //! record itself and the *traces*: the revisions and history entries that earlier deploys have left. A deploy reads the
-//! S3 versions of the record only if the cheap evidence raises a doubt.
+//! S3 versions of the record only if the cheap evidence is suspicious.
 //!
 //! For example, somebody deletes the `state.json` of a deployed stack. Its revision is still in the bucket, which
-//! raises a doubt. The previous S3 version of the record still has resources, so the record is lost. A destroy, in
+//! is suspicious. The previous S3 version of the record still has resources, so the record is lost. A destroy, in
 //! contrast, deletes the traces before the record.
 //!
-//! *The tool* is the separate npm tool `cdkd`, and not `cdkdctl`. It uses the same bucket, and may delete a record
-//! legitimately.
+//! The separate npm tool `cdkd` uses the same bucket, and may delete a record legitimately. Such a record is not lost.
 //!
 //! `in_stack` examines a stack and its nested stacks with all evidence. `overwritten_version`, `unless_overwritten` and
 //! `with_restore_hint` examine one record by its S3 versions alone (`Evidence::None`). They notice an overwritten
@@ -57,24 +56,30 @@ impl StateBucket {
 }
 
 impl<'a> LostRecords<'a> {
+    /// Returns the folder with the traces of all stacks, `cdkd-templates/{prefix}/`. Those of one stack are in its
+    /// subfolder `{stack}/{region}/`, whose full key `RecordKey::templates` returns.
+    fn traces_folder(self) -> String {
+        listed_folder(&self.state.settings.prefix)
+    }
+
     /// Lists the traces of a stack.
     pub async fn traces(self, key: &RecordKey) -> Result<Traces> {
         let settings = &self.state.settings;
-        let listed =
-            self.state.aws.store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
+        let folder_of_stack = key.templates(&settings.prefix);
+        let listed = self.state.aws.store.list(&settings.state_bucket, &folder_of_stack).await?;
         let objects = listed.into_iter().map(|object| (object.key, object.modified)).collect();
         Ok(Traces::new(key, &settings.prefix, objects))
     }
 
-    /// Does the check of `refuse_if_lost`, but only if `tree` or `traces` raises a doubt. A normal deploy therefore
+    /// Does the check of `refuse_if_lost`, but only if `tree` or `traces` look suspicious. A normal deploy therefore
     /// reads no S3 versions. `traces` is `None` if the caller has not listed them.
-    pub async fn refuse_if_doubtful_and_lost(
+    pub async fn refuse_if_suspicious_and_lost(
         self,
         key: &RecordKey,
         tree: &RecordTree,
         traces: Option<&Traces>,
     ) -> Result<()> {
-        if raises_doubt(tree, traces) {
+        if raises_suspicion(tree, traces) {
             return self.refuse_if_lost(key).await;
         }
         Ok(())
@@ -90,8 +95,13 @@ impl<'a> LostRecords<'a> {
 
     /// Returns the lost records of a stack and its nested stacks. A parent comes before its nested stacks.
     ///
-    /// It uses nothing that the caller has read. Another run may be deploying the stack, so the order of the reads
-    /// matters: first the traces, then the root's record, and then the records of the nested stacks.
+    /// It uses nothing that the caller has read. Another run may be deploying the stack, so the reads have this order:
+    ///
+    /// 1. The traces. If they came after the record, a deploy could end in between, and its traces would make the
+    ///    record look outdated or missing.
+    /// 2. The root's record.
+    /// 3. The records of the nested stacks. A deploy writes such a record before its parent lists it, so an earlier
+    ///    read could miss the record of a new nested stack.
     pub fn in_stack<'f>(self, root: &'f RecordKey) -> Pending<'f, Result<Vec<LostRecord>>>
     where
         'a: 'f,
@@ -135,7 +145,7 @@ impl<'a> LostRecords<'a> {
     /// Returns the lost records of a region's stacks that have traces, but no record in the `catalog`.
     pub async fn missing_in(self, region: &Region, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
         let settings = &self.state.settings;
-        let folder = listed_folder(&settings.prefix);
+        let folder = self.traces_folder();
         let names = self.state.aws.store.folders(&settings.state_bucket, &folder).await?;
         let keys_with_record: BTreeSet<&RecordKey> = catalog.records.iter().map(|(key, _)| key).collect();
 
@@ -151,8 +161,7 @@ impl<'a> LostRecords<'a> {
 
         let examinations = keys_without_record.into_iter().map(|key| async move {
             // The folder names have no region. A stack that was deployed only elsewhere has no traces under this key.
-            let missing_record = None;
-            let has_traces = self.traces(&key).await?.contradict(missing_record);
+            let has_traces = !self.traces(&key).await?.is_empty();
             if has_traces { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
         Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
@@ -160,8 +169,7 @@ impl<'a> LostRecords<'a> {
 
     /// Returns all lost records of the installation.
     pub async fn all(self, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
-        let mut trace_objects_by_stack =
-            self.traces_below(&listed_folder(&self.state.settings.prefix)).await?;
+        let mut trace_objects_by_stack = self.traces_below(&self.traces_folder()).await?;
         // A stack that has a record but no traces is examined too.
         for (key, _) in catalog.records.iter().filter(|(key, _)| !key.stack.is_nested()) {
             trace_objects_by_stack.entry(key.clone()).or_default();
@@ -171,15 +179,15 @@ impl<'a> LostRecords<'a> {
             let traces = Traces::new(&key, &self.state.settings.prefix, objects);
             // The stored records are judged as they are, so the journal is not read.
             let no_journal_changes = &[];
-            let is_doubtful = match self.state.other_records().tree(&key, no_journal_changes).await {
-                Ok(tree) => raises_doubt(&tree, Some(&traces)),
+            let is_suspicious = match self.state.other_records().tree(&key, no_journal_changes).await {
+                Ok(tree) => raises_suspicion(&tree, Some(&traces)),
                 // A record that cannot be parsed may be damaged.
                 Err(error) if error.code() == Code::InvalidState => true,
                 // A record in an unknown format version cannot be judged, and does not count as lost.
                 Err(error) if error.code() == Code::UnsupportedStateVersion => false,
                 Err(error) => return Err(error),
             };
-            if is_doubtful { self.in_stack(&key).await } else { Ok(Vec::new()) }
+            if is_suspicious { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
         Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
     }
@@ -187,14 +195,14 @@ impl<'a> LostRecords<'a> {
     /// Returns `read`, the result of reading a record, unless somebody has overwritten the version that cdkd wrote
     /// last. In that case it fails. A missing record is not examined.
     ///
-    /// A Lambda function that may not list S3 versions cannot check this, and gets the doubtful record.
+    /// A Lambda function that may not list S3 versions cannot check this, and gets the suspicious record.
     pub(crate) async fn unless_overwritten(
         self,
         key: &RecordKey,
         read: Result<Option<Loaded>>,
     ) -> Result<Option<Loaded>> {
-        let doubtful = match read {
-            Ok(Some(loaded)) if loaded.is_doubtful => loaded,
+        let suspicious = match read {
+            Ok(Some(loaded)) if loaded.is_suspicious => loaded,
             Ok(found) => return Ok(found),
             Err(error) => return Err(self.with_restore_hint(key, error).await),
         };
@@ -202,12 +210,12 @@ impl<'a> LostRecords<'a> {
         let versions = match self.read_versions(key).await {
             Ok(versions) => versions,
             // The Lambda functions that only select stacks have no permission to list versions.
-            Err(error) if error.code() == Code::BucketUnavailable => return Ok(Some(doubtful)),
+            Err(error) if error.code() == Code::BucketUnavailable => return Ok(Some(suspicious)),
             Err(error) => return Err(error),
         };
         match lost::examine(key, versions, Evidence::None) {
             Some(lost) => Err(lost.to_error()),
-            None => Ok(Some(doubtful)),
+            None => Ok(Some(suspicious)),
         }
     }
 
@@ -228,7 +236,7 @@ impl<'a> LostRecords<'a> {
 
     /// Returns the regions in which a stack of this name has traces.
     pub async fn regions_with_traces(self, name: &StackName) -> Result<BTreeSet<Region>> {
-        let folder = format!("{}{name}/", listed_folder(&self.state.settings.prefix));
+        let folder = format!("{}{name}/", self.traces_folder());
         Ok(self.traces_below(&folder).await?.into_keys().map(|key| key.region).collect())
     }
 
@@ -236,7 +244,7 @@ impl<'a> LostRecords<'a> {
     /// key of a trace has the form `cdkd-templates/{prefix}/{stack}/{region}/…`. Other objects are skipped.
     async fn traces_below(self, folder: &str) -> Result<BTreeMap<RecordKey, Vec<(String, Timestamp)>>> {
         let settings = &self.state.settings;
-        let traces_folder = listed_folder(&settings.prefix);
+        let traces_folder = self.traces_folder();
 
         let mut stacks: BTreeMap<RecordKey, Vec<_>> = BTreeMap::new();
         for object in self.state.aws.store.list(&settings.state_bucket, folder).await? {
@@ -257,8 +265,8 @@ impl<'a> LostRecords<'a> {
 /// - a record looks as if somebody other than cdkd had uploaded it, or a nested stack has no record;
 /// - the history shows a run that began after the root's record was written; or
 /// - the stack has traces, but no record.
-fn raises_doubt(tree: &RecordTree, traces: Option<&Traces>) -> bool {
-    tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root()))
+fn raises_suspicion(tree: &RecordTree, traces: Option<&Traces>) -> bool {
+    tree.is_suspicious() || traces.is_some_and(|traces| traces.contradict(tree.root()))
 }
 
 /// Adds a record to `lost_records` if it is lost. Returns the version in which to look for nested stacks: the one that

@@ -231,7 +231,7 @@ impl Session {
             None => StackRecordStore::open(&self.invocation, &self.key, &self.found_journal.changes).await?,
         };
         let may_be_deleted = may_have_had_record && records.stored(&StackPath::ROOT).is_none();
-        if records.is_doubtful || may_be_deleted {
+        if records.is_suspicious || may_be_deleted {
             Box::pin(self.invocation.state.lost_records().refuse_if_lost(&self.key)).await?;
         }
 

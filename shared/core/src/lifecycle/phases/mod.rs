@@ -164,7 +164,7 @@ impl Engine<'_> {
         delete: impl AsyncFn(&Step) -> Result<StepEnd>,
     ) -> Result<Worked> {
         let plan = Plan { deletes, ..Plan::new(self.key()) };
-        self.retry_deletes_while_in_use(&plan.deletes).await?;
+        self.set_deadline_for_in_use_retries(&plan.deletes).await?;
         // A step may need to know which other resources are about to be deleted.
         self.set_upcoming_deletes(&plan.deletes);
         self.log.set_planned_steps(plan.deletes.iter().map(|step| (step.id.clone(), step)));
@@ -176,7 +176,7 @@ impl Engine<'_> {
 
     /// If one of the steps has a type that AWS frees late, lets deletes be retried while their resources are still in
     /// use (requirement P27).
-    pub(super) async fn retry_deletes_while_in_use(&self, steps: &[Step]) -> Result<()> {
+    pub(super) async fn set_deadline_for_in_use_retries(&self, steps: &[Step]) -> Result<()> {
         if steps.iter().any(|step| facts(&step.type_name).timing.is_freed_late) {
             self.in_use_until.set(self.host.locked_since().await? + DELETE_RETRY_TIMEOUT);
         }

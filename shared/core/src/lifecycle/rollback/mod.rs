@@ -107,7 +107,7 @@ impl<'r> Rollback<'r> {
         let engine = self.engine;
         // This ends the calls that only wait for a signal, such as wait conditions.
         engine.stop_waiting().await;
-        engine.retry_deletes_while_in_use(&self.plan.applies).await?;
+        engine.set_deadline_for_in_use_retries(&self.plan.applies).await?;
 
         // This collects the resources on record before and after the recovery of open calls. If one of these resources
         // has left the record after the deletes, its name may be free for a restore.
@@ -117,6 +117,7 @@ impl<'r> Rollback<'r> {
         seen_resources.extend(all_recorded(&engine.record()));
         return_if_unfinished!(set_failure_aside(Box::pin(self.restore_all()).await, &mut errors)?);
         if self.extent == RollbackExtent::Restore {
+            // `Engine::roll_back` does not report these errors, because a later call tries the restore again.
             return Error::all(errors).map(|()| End::Done);
         }
 
@@ -136,14 +137,15 @@ impl<'r> Rollback<'r> {
         // the same bucket. So these resources write their settings again.
         return_if_unfinished!(Box::pin(engine.write_shared_settings()).await?);
 
-        // AWS may have deleted a retained resource together with its parent.
+        // AWS may have deleted a retained resource together with its parent. After an error, such a resource stays
+        // doubtful instead, and the next run reads it before it plans.
         if errors.is_empty() {
             for step in &self.plan.applies {
                 engine.recheck_all_doubtful(&step.id).await?;
             }
         }
         errors.extend(self.differences(&errors));
-        // Unlike `Error::all`, `collect` returns a retryable error alone, so that the rollback is tried again.
+        // This combines the errors as `Error::all` does, except that a retryable error is returned alone.
         Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
     }
 
@@ -170,7 +172,10 @@ impl<'r> Rollback<'r> {
         let entries = self.engine.resources_of(&resource.address);
         entries.iter().any(|entry| entry.state.is_same_resource(&resource.state))
     }
+}
 
+/// The child modules share these helpers, and the functions after them.
+impl Rollback<'_> {
     /// Returns the pending deletes that this run has added for a logical id, such as a replaced resource or the remains
     /// of a failed create. A pending delete from before the run is known to the plan, either as one of its deletes or
     /// as one of its `spared_leftovers`, which it does not try to delete.

@@ -171,7 +171,7 @@ fn without_the_later_versions_the_history_tells() {
 }
 
 #[test]
-fn only_a_record_that_was_stored_late_or_by_others_is_doubtful() {
+fn only_a_record_that_was_stored_late_or_by_others_is_suspicious() {
     let record = Record::parse(written(1).to_string().as_bytes(), &key()).unwrap();
     let at = record.written_at().unwrap();
 

@@ -29,6 +29,11 @@ impl Traces {
         Self { key: key.clone(), prefix: prefix.to_owned(), history, objects }
     }
 
+    /// Whether the folder of the stack has no objects.
+    pub fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+
     /// Whether the last deploy has failed. A failed deploy writes a marker into the folder, and the next successful one
     /// deletes it.
     pub fn has_failure_marker(&self) -> bool {
@@ -41,7 +46,7 @@ impl Traces {
     /// have ended without writing the record.
     pub fn contradict(&self, root_record: Option<&Record>) -> bool {
         match root_record {
-            None => !self.objects.is_empty(),
+            None => !self.is_empty(),
             Some(record) => self.entry_after_record(record).is_some(),
         }
     }

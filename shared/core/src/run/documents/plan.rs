@@ -1,8 +1,7 @@
 //! The stored form of the plan of one stack.
 //!
 //! The `resolve` function writes `plan.json` into the runs bucket, and `provision` and `save-state` read it to carry
-//! the plan out. Most fields are explained at [`Plan`] and [`Coordination`]; [`PlanDocument::new`] shows which field
-//! is which.
+//! the plan out. Most fields are explained under the same names at [`Plan`] and [`Coordination`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,12 +42,15 @@ pub struct PlanDocument {
     pub lookups: LookupResults,
     /// Whether outputs or exports differ from those on record, and have to be published.
     pub publishes: bool,
-    /// The paths of the templates that the deployed revision already has: `stored_templates` in the plan.
-    pub kept: Vec<StackPath>,
+    /// The paths of the templates that the deployed revision already has.
+    #[serde(rename = "kept")]
+    pub stored_templates: Vec<StackPath>,
     /// The removed exports that stay until the clean-up, because stacks that this run deploys later import them.
-    pub held: Vec<ExportName>,
+    #[serde(rename = "held")]
+    pub exports_kept_until_clean_up: Vec<ExportName>,
     /// [`Coordination::exports_of_replaced`] and [`Coordination::steps_replacing_held`] in one list. It is not empty
-    /// if other stacks of the run may still use a resource that this stack replaces or deletes.
+    /// if other stacks of the run may still use a resource that this stack replaces or deletes. One list is enough,
+    /// because their only reader, `Coordination::delays_deletes`, only asks whether either has an entry.
     pub replaced: Vec<String>,
     /// The values of exports that a consumer uses without knowing all resources that they name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -58,9 +60,9 @@ pub struct PlanDocument {
     pub inferred: Provenances,
     #[serde(default, rename = "restoredResponses", skip_serializing_if = "BTreeMap::is_empty")]
     pub restored_responses: RestoredResponses,
-    /// The resources that were moved into this stack: `moved_resources` in the plan.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub moved: Vec<ResourceAddress>,
+    /// The resources that were moved into this stack.
+    #[serde(default, rename = "moved", skip_serializing_if = "Vec::is_empty")]
+    pub moved_resources: Vec<ResourceAddress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxyPlan>,
     /// The exports that stay for their importers although the template no longer has them.
@@ -81,7 +83,7 @@ pub struct PlanDocument {
     pub offers: Option<BTreeSet<String>>,
     /// For a stack that has created resources early, the time at which its ordinary deploy began.
     #[serde(default, rename = "earlyUntil", skip_serializing_if = "Option::is_none")]
-    pub early_until: Option<Timestamp>,
+    pub turn_started_at: Option<Timestamp>,
     /// The construct paths of the resources to delete, by their ids. `cdkdctl` shows them in its progress, and cannot
     /// get them from the app any more. `new` leaves the map empty, and `with_deleted_paths` fills it.
     #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
@@ -128,21 +130,21 @@ impl PlanDocument {
             imports: plan.imports,
             lookups: plan.lookups,
             publishes: plan.publishes,
-            kept: plan.stored_templates,
-            held: plan.coordination.exports_kept_until_clean_up,
+            stored_templates: plan.stored_templates,
+            exports_kept_until_clean_up: plan.coordination.exports_kept_until_clean_up,
             replaced,
             untraced: plan.untraced,
             inferred: plan.inferred,
             restored_responses: plan.restored_responses,
             reused: plan.reused,
             spared_leftovers: plan.spared_leftovers,
-            moved: plan.moved_resources,
+            moved_resources: plan.moved_resources,
             proxy: plan.proxy,
             retired: plan.retired,
             follows_permissions: plan.coordination.follows_permissions,
             awaits_dependents: plan.coordination.awaits_dependents,
             offers: plan.coordination.offers,
-            early_until: plan.coordination.turn_started_at,
+            turn_started_at: plan.coordination.turn_started_at,
             deleted_paths: BTreeMap::new(),
             counts,
             warnings: plan.warnings,
@@ -153,18 +155,17 @@ impl PlanDocument {
     /// Restores the plan. Its `change_likelihoods` are empty, because the document does not store them.
     pub fn into_plan(self) -> Plan {
         // `replaced` mixes two lists: a name is the id of a step if the plan has such a step, and otherwise an export.
-        // An export that has the name of a step lands in the wrong list. That does no harm, because `Coordination` only
-        // asks whether either list has an entry.
+        // An export that has the name of a step lands in the wrong list, which `delays_deletes` does not notice.
         let (step_ids, export_names): (Vec<String>, Vec<String>) =
             self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
         let coordination = Coordination {
-            exports_kept_until_clean_up: self.held,
+            exports_kept_until_clean_up: self.exports_kept_until_clean_up,
             exports_of_replaced: export_names.into_iter().map(ExportName::from).collect(),
             steps_replacing_held: step_ids.into_iter().map(ResourceAddress::from).collect(),
             follows_permissions: self.follows_permissions,
             awaits_dependents: self.awaits_dependents,
             offers: self.offers,
-            turn_started_at: self.early_until,
+            turn_started_at: self.turn_started_at,
         };
 
         Plan {
@@ -178,13 +179,13 @@ impl PlanDocument {
             imports: self.imports,
             lookups: self.lookups,
             publishes: self.publishes,
-            stored_templates: self.kept,
+            stored_templates: self.stored_templates,
             untraced: self.untraced,
             inferred: self.inferred,
             restored_responses: self.restored_responses,
             reused: self.reused,
             spared_leftovers: self.spared_leftovers,
-            moved_resources: self.moved,
+            moved_resources: self.moved_resources,
             proxy: self.proxy,
             retired: self.retired,
             coordination,

@@ -199,7 +199,7 @@ fn early_start(
     }
 
     // `sources` and `exports` cover all values of the templates, not only those of the early creates, because each
-    // round first plans the whole stack (see `EarlyStart::pending_stacks`).
+    // round first plans the whole stack (see `EarlyStart::offered_values`).
     let reads = stack.reads();
     let mut exports = BTreeSet::new();
     let mut sources = BTreeSet::new();

@@ -120,13 +120,13 @@ impl EarlyStart {
 
     /// Returns the offered values of the unfinished producers. The values of finished producers are in their state
     /// records.
-    pub fn pending_stacks(&self, producers: &Producers) -> PlannedStacks {
+    pub fn offered_values(&self, producers: &Producers) -> PlannedStacks {
         let mut stacks = PlannedStacks::default();
         for key in self.sources.iter().filter(|key| !producers.has_succeeded(&root_stack_of(key))) {
             let exports = self.exports.iter().filter(|export| export.producer == *key);
             let export_names = exports.map(|export| export.name.as_str().into()).collect();
-            let offered_values = producers.offered(key).cloned().unwrap_or_default();
-            stacks.add_pending(key.clone(), export_names, offered_values);
+            let offered = producers.offered(key).cloned().unwrap_or_default();
+            stacks.add_pending(key.clone(), export_names, offered);
         }
         stacks
     }

@@ -1,5 +1,16 @@
 //! Handles the moves that an earlier run has begun and not finished. `moves_to_resume` completes or reverses them, and
 //! `update_not_arrived` finds the resources that are still between two stacks.
+//!
+//! The parent module (`mod.rs`) explains the two marks of a move: the *departure* in the old record, and the *arrival*
+//! in the new one. If the move of a table from `Api` to `Data` is unfinished, a run with both stacks does this:
+//!
+//! | departure in `Api` | arrived in `Data` | template with the table | action |
+//! |---|---|---|---|
+//! | yes | no | `Data` | The move is completed. |
+//! | yes | no | `Api` | Nothing moves. The deploy of `Api` reuses the table. |
+//! | yes | no | neither | The table is listed in `not_arrived`. |
+//! | yes or no | yes | `Data` | Nothing moves. The deploys remove the marks. |
+//! | yes or no | yes | `Api` | The table moves back. |
 
 use super::{Move, Mover, MovingStack, build_move, is_confirmed};
 use crate::address::ResourceAddress;
@@ -55,7 +66,8 @@ impl Mover {
         // Only a stack of the run can take the resource. Otherwise the move stays unfinished.
         let Some(target) = self.stack_in_run(region, to) else { return };
 
-        // A departed resource needs no move if it has arrived, or if its old stack wants it back.
+        // A departed resource needs no move if it has arrived, or if its old stack wants it back. A departure is a
+        // pending delete, so in the second case `Deploy::create` reuses the resource, if it fits the template.
         let has_departed = state.destination().is_some();
         if has_departed && (target.record.owns(state) || source.template_types.contains_key(id)) {
             return;
@@ -80,9 +92,10 @@ impl Mover {
     fn find_not_arrived(&self, stack: &MovingStack) -> Vec<(ResourceAddress, ResourceState)> {
         let mut resources = Vec::new();
         for (departure, to) in stack.record.departures() {
-            // The stack still owns a resource that has come back under another id, in a run that died before it could
-            // remove the departure.
-            if stack.template_types.contains_key(departure.address()) || stack.record.owns(&departure.state) {
+            let is_wanted_back = stack.template_types.contains_key(departure.address());
+            // The resource may have come back under another id, in a run that died before it removed the departure.
+            let has_come_back = stack.record.owns(&departure.state);
+            if is_wanted_back || has_come_back {
                 continue;
             }
             if !self.has_arrived(&departure.state, &to, &stack.key.region) {

@@ -165,7 +165,7 @@ pub(super) fn is_at_or_below(path: &str, ancestor: &str) -> bool {
 /// other resources add to a shared list.
 ///
 /// A *list of resources*, such as the `Policies` of a role, does not count. Drift detection recognizes the items of
-/// other resources there, and removes them with `without_other_resources` before it compares. So any further item was
+/// other resources there, and removes them with `remove_foreign_list_items` before it compares. So any further item was
 /// added by hand.
 fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
     let type_name = &schema.type_name;

@@ -54,7 +54,7 @@ fn as_recorded(address: &ResourceAddress, state: &ResourceState) -> Resource {
 /// Removes the items of other resources from the `live` properties of a resource. Those resources are compared
 /// separately. An item stays if the resource declares it too. `candidate_resources` has the results of
 /// [`list_item_resources`].
-pub fn without_other_resources(resource: &Resource, live: &mut Value, candidate_resources: &[Resource]) {
+pub fn remove_foreign_list_items(resource: &Resource, live: &mut Value, candidate_resources: &[Resource]) {
     for resource_list in facts(&resource.type_name).drift.listed_resources {
         let Some(items) = live.get_mut(resource_list.list).and_then(Value::as_array_mut) else { continue };
         let items_of_others: Vec<Value> = item_resources(resource, resource_list, candidate_resources)
@@ -161,7 +161,7 @@ pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource])
     // An item that the new template declares itself must not count as the item of another resource.
     resource.deployed = step.desired.clone();
     let mut without_items_of_others = state.properties().clone();
-    without_other_resources(&resource, &mut without_items_of_others, candidate_resources);
+    remove_foreign_list_items(&resource, &mut without_items_of_others, candidate_resources);
 
     let mut properties = state.properties().clone();
     for resource_list in accepted_lists(state) {
@@ -300,12 +300,12 @@ mod tests {
             ),
         ] {
             let mut rest = found.clone();
-            without_other_resources(&resource(type_name, identifier, json!({})), &mut rest, &all);
+            remove_foreign_list_items(&resource(type_name, identifier, json!({})), &mut rest, &all);
             assert_eq!(rest, left, "{found}");
         }
         let own = json!({"ManagedPolicyArns": ["arn:m"]});
         let mut found = own.clone();
-        without_other_resources(&resource("AWS::IAM::Role", "web", own.clone()), &mut found, &all);
+        remove_foreign_list_items(&resource("AWS::IAM::Role", "web", own.clone()), &mut found, &all);
         assert_eq!(found, own, "what its own template attaches stays");
     }
 

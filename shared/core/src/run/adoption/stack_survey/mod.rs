@@ -172,7 +172,8 @@ impl<'d> StackSurvey<'d> {
                 self.unidentified.insert(&step.id);
             }
             // The resources with the needed attributes are read first, and a later round tries this step again. If no
-            // read can provide the unknown values, the resource is neither read nor reported.
+            // read can provide the unknown values, the survey skips the resource. `Engine::adopt` still reads it later,
+            // when the values are known. But if it is deleted, the survey neither warns nor asks for its attributes.
             steps_to_visit.extend(needed_attributes.iter().filter_map(|(id, _)| self.steps.get(&id)));
         }
         self.requested.extend(reads.iter().map(|read| read.id.clone()));
@@ -214,7 +215,7 @@ impl<'d> StackSurvey<'d> {
             &schema,
             &routing.account,
             &routing.region,
-            step.identifier.as_ref()?,
+            step.existing_id().ok()?,
             properties,
         )?;
         Some(vec![(step.type_name.clone(), identifier)])
