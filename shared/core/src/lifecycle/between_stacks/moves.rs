@@ -18,7 +18,8 @@ use crate::state::{Record, ResourceLocation, ResourceState};
 impl Engine<'_> {
     /// Removes a resource from the record after it has moved to another stack. This stack then deletes the resource's
     /// former dependencies, so this fails until the destination has been deployed with the new ones. If the destination
-    /// does not have the resource at all, this warns, and the resource stays in AWS without a stack.
+    /// does not have the resource at all, this warns, and the resource stays in AWS without a stack. A destination that
+    /// the same run destroys counts as having no record.
     pub(crate) async fn forget_moved_resource(
         &self,
         moved: &RecordedResource,
@@ -31,8 +32,9 @@ impl Engine<'_> {
             let id = state.id();
             let warning = format!(
                 "an earlier deploy was interrupted while it moved `{logical_id}` to `{new_location}`, and that \
-                 stack does not have the resource. The {type_name} `{id}` now leaves this stack too, \
-                 but is not deleted. Delete it yourself if no stack needs it"
+                 stack does not have the resource, or is destroyed too. The {type_name} `{id}` now leaves this \
+                 stack, which does not delete it. If it still exists after this run and no stack has it, delete \
+                 it yourself"
             );
             self.log.warn(logical_id, warning);
             return Ok(self.change_record(moved.changes_to_remove()).await?.did(Work::Retain));
