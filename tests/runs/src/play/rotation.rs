@@ -116,12 +116,15 @@ impl Player<'_> {
     fn with_old_password(&self, stack: StackName) -> Vec<String> {
         let cloud = self.account.cloud.borrow();
         let published = self.checker.published(stack);
+        let seen = self.checker.view.stack(stack);
         let mut ids = Vec::new();
-        for (path, id) in &self.checker.view.stack(stack).ids {
+        for (path, id) in &seen.ids {
             // A resource that only stays for a retired export has no template from which it could get the new password.
-            let has_left_app = published.is_some_and(|template| {
-                template.resources.iter().all(|(slot, own)| own.path(*slot) != *path)
-            });
+            let has_left_app = match published {
+                Some(template) => template.resources.iter().all(|(slot, own)| own.path(*slot) != *path),
+                // The whole stack was pruned.
+                None => !seen.retired.is_empty(),
+            };
             let Some(resource) = cloud.resources.get(id).filter(|_| !has_left_app) else { continue };
             let value = resource.value();
             let is_old = value.contains(SECRET.1) && !value.contains(ROTATED_SUFFIX);
