@@ -197,7 +197,9 @@ impl<'a> PlannedStacks<'a> {
             {
                 self.refuses_rollback(code)
             }
-            "StackHasActiveImportsError" => self.is_blocked() || self.is_needed_by_others(),
+            "StackHasActiveImportsError" => {
+                self.is_blocked() || self.is_needed_by_others() || self.would_follower_lose_optional()
+            }
             "OutputNotFound" => self.lacks_output(),
             "InvalidTemplate" => {
                 let app = intent.settings.as_ref().and_then(|settings| settings.app.as_ref());

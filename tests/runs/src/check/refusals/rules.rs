@@ -80,6 +80,20 @@ impl PlannedStacks<'_> {
             || stack.imports().iter().any(|import| self.has_other_origin(name, import))
     }
 
+    /// Whether a consumer has to follow, and its stored template would now remove the conditional resource.
+    pub(super) fn would_follower_lose_optional(&self) -> bool {
+        let intent = &self.run.intent;
+        self.any_stack(|name| {
+            let is_follower =
+                intent.follows() && !intent.stacks.contains(&name) && !intent.former.contains(&name);
+            let has_to_follow =
+                self.planned[&name].imports().iter().any(|import| self.has_other_origin(name, import));
+            let loses_optional =
+                self.seen(name).ids.contains_key(OPTIONAL) && self.condition_may_be(name, false);
+            is_follower && has_to_follow && loses_optional
+        })
+    }
+
     /// Whether an export will come from another stack or resource. The consumer then has to update its record, even if
     /// the value stays the same.
     fn has_other_origin(&self, consumer: StackName, export: &str) -> bool {
