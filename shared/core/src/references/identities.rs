@@ -17,7 +17,7 @@ use crate::state::{Record, ResourceState};
 
 /// The physical ids and ARNs of the resources that the run does not delete, each with the address of its resource.
 #[derive(Debug, Default)]
-pub(super) struct KeptResources {
+pub(crate) struct KeptResources {
     ids: Vec<(ResourceAddress, String)>,
 }
 

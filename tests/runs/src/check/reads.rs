@@ -115,14 +115,6 @@ impl Scene<'_> {
             return Ok(());
         }
 
-        // The old stack of an unfinished move may still use the moved resource, so it is destroyed before the new
-        // stack. If the new stack also reads from the old one, no order suits both.
-        let is_moving_to_reader =
-            self.before.stack(owner).departures.iter().any(|departure| departure.to.0 == reader);
-        if run.intent.command == Command::Destroy && is_moving_to_reader {
-            return Ok(());
-        }
-
         let what = (Invariant::NothingHeldGoes, "a resource is deleted under a reader in the same run");
         ensure(!members.contains(&reader) || !reads(&members), what, detail)
     }

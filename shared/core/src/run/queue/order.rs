@@ -14,15 +14,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::address::ResourceAddress;
+use crate::json::strings;
 use crate::name::RecordKey;
 use crate::references::edges::Edge;
 use crate::references::export_state::root_stack_of;
 use crate::references::holds;
+use crate::references::identities::{KeptResources, contains_name};
 use crate::references::imports::RecordedReads;
 use crate::run::RunOperation;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::values::provenance::fingerprint;
-use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
+use crate::state::{CfnImport, Dependency, Import, OutputRead, Record, ResourceState};
 
 /// A stack, and the stacks of the run that it uses.
 pub type Needs<'u> = (&'u RecordKey, Vec<&'u RecordKey>);
@@ -209,6 +211,9 @@ impl EdgesByKind {
             edges.add_moves(stacks, user, record, operation);
         }
         edges.drop_overruled_reversed_moves(records);
+        if operation == RunOperation::Destroy {
+            edges.drop_overruled_moves(records);
+        }
         edges
     }
 
@@ -264,6 +269,22 @@ impl EdgesByKind {
             records.iter().any(|(stack_index, record)| {
                 *stack_index == new_stack && depends_on_incoming_resource(record)
             })
+        });
+    }
+
+    /// Decides the opposite case. A table has moved from `Old` to `New`, and `Old` has yet to give it up, so `Old` would
+    /// delete first. If `New` reads an output of `Old` or depends on it, the edge of the move is dropped, unless a
+    /// resource of `Old` still uses the table.
+    fn drop_overruled_moves(&mut self, records: &[(usize, &Record)]) {
+        self.moves.retain(|&(old_stack, new_stack)| {
+            let opposite_edge = (new_stack, old_stack);
+            let new_uses_old =
+                self.output_reads.contains(&opposite_edge) || self.dependencies.contains(&opposite_edge);
+            if !new_uses_old {
+                return true;
+            }
+            let records_of_old_stack = records.iter().filter(|(stack_index, _)| *stack_index == old_stack);
+            uses_departed_resource(&records_of_old_stack.map(|(_, record)| *record).collect::<Vec<_>>())
         });
     }
 
@@ -349,6 +370,32 @@ fn depends_on_incoming_resource(record: &Record) -> bool {
     let mut others =
         record.resource_states().chain(record.pending_resources()).filter(|(id, _)| !arrivals.contains(id));
     others.any(|(_, state)| state.depends_on().any(|id| arrivals.contains(id)))
+}
+
+/// Whether one of a stack's own resources uses one that is moving out. `records` are those of the stack and its nested
+/// stacks. A record has no dependencies on the resources of another, so the properties are searched too.
+fn uses_departed_resource(records: &[&Record]) -> bool {
+    let own_resources: Vec<&ResourceState> = records
+        .iter()
+        .flat_map(|record| record.resource_states().chain(record.pending_resources()))
+        .map(|(_, state)| state)
+        .filter(|state| state.destination().is_none())
+        .collect();
+
+    for record in records {
+        for (departure, _) in record.departures() {
+            let identifying_texts = KeptResources::new(record, |_| false).identifying_texts(&departure.state);
+            let names_it = |text: &str| identifying_texts.iter().any(|name| contains_name(text, name));
+            let uses_it = |state: &&ResourceState| {
+                state.depends_on().any(|address| address == departure.address())
+                    || strings(state.properties()).any(names_it)
+            };
+            if own_resources.iter().any(uses_it) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Returns an edge from each stack that has read an output to the stack to which the resource behind that output has
