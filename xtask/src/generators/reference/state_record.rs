@@ -4,11 +4,13 @@
 //! Cargo would then compile the SDK once for the tests and once more for everything else.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
-use cdkd_test_support::workspace::{check_generated, root};
+use cdkd_test_support::workspace::check_generated;
 use regex_lite::{Captures, Regex};
 
 use super::GENERATED;
+use crate::tidy::sources;
 
 /// The doc comment and the attributes of a struct or a field.
 const HEAD: &str = r"(?m)^((?: */// .*\n)*)((?: *#\[(?s:.*?)\]\n)*) *(?:pub\S* )?";
@@ -19,11 +21,15 @@ fn find<'t>(pattern: &str, text: &'t str) -> Option<Captures<'t>> {
 
 /// Returns the items of the module `state` and of what it takes from `input`, which blank lines divide.
 fn items() -> Vec<String> {
-    let files = std::fs::read_dir(root().join("shared/core/src/state")).unwrap();
-    let paths = files.map(|file| file.unwrap().path()).filter(|path| path.is_file());
-    let paths = paths.chain([root().join("shared/core/src/input/triggers.rs")]);
-    let source: String = paths.map(|path| std::fs::read_to_string(path).unwrap() + "\n").collect();
-    source.split("\n\n").map(str::to_owned).collect()
+    let mut items = Vec::new();
+    for (path, text) in sources() {
+        let is_in_state =
+            path.starts_with("shared/core/src/state/") && Path::new(&path).extension() == Some("rs".as_ref());
+        if is_in_state || path == "shared/core/src/input/triggers.rs" {
+            items.extend(text.split("\n\n").map(str::to_owned));
+        }
+    }
+    items
 }
 
 /// Finds the item that begins with the text `start`, which the pattern `rest` follows.
