@@ -26,7 +26,7 @@ use crate::template::{StackTree, Template};
 pub(crate) struct AttributeUses {
     /// The delimiters at which the attribute may be split.
     pub delimiters: BTreeSet<String>,
-    /// Whether the attribute is part of a dynamic reference, and so of the name of a secret or a parameter.
+    /// Whether the whole attribute is part of a dynamic reference, and so of the name of a secret or a parameter.
     pub is_in_dynamic_reference: bool,
 }
 
@@ -149,7 +149,7 @@ impl StackValue {
                 && let Some(parameters) = resource.properties["Parameters"].as_object()
             {
                 for (name, expression) in parameters {
-                    if self.occurs_in(&expression.to_string()) {
+                    if self.occurs_in(&whole_uses(expression)) {
                         receivers.push(Self::parameter(self.stack.child(logical_id), name));
                     }
                 }
@@ -159,7 +159,7 @@ impl StackValue {
         if !self.stack.is_root() {
             let (parent, logical_id) = self.stack.address().parts();
             for (name, output) in &template.outputs {
-                if self.occurs_in(&output.value.to_string()) {
+                if self.occurs_in(&whole_uses(&output.value)) {
                     receivers.push(Self::attribute(parent.clone(), &logical_id, &format!("Outputs.{name}")));
                 }
             }
@@ -168,7 +168,24 @@ impl StackValue {
     }
 }
 
-/// Whether a value is part of a dynamic reference, in its own stack or in one to which it is passed.
+/// Returns the JSON text of an expression without the calls that pass on only a piece of their input. If a piece of a
+/// value names a secret, another piece may be a password.
+fn whole_uses(expression: &Value) -> String {
+    fn remove_pieces(expression: &mut Value) {
+        match expression {
+            Value::Object(members) if members.contains_key("Fn::Select") => *expression = Value::Null,
+            Value::Object(members) => members.values_mut().for_each(remove_pieces),
+            Value::Array(items) => items.iter_mut().for_each(remove_pieces),
+            _ => {}
+        }
+    }
+
+    let mut expression = expression.clone();
+    remove_pieces(&mut expression);
+    expression.to_string()
+}
+
+/// Whether a whole value is part of a dynamic reference, in its own stack or in one to which it is passed.
 fn reaches_dynamic_reference(tree: &StackTree<'_>, start: StackValue) -> bool {
     let mut seen = vec![start.clone()];
     let mut waiting = vec![start];
@@ -176,7 +193,7 @@ fn reaches_dynamic_reference(tree: &StackTree<'_>, start: StackValue) -> bool {
         // A nested stack whose condition is false is not in the tree.
         let Ok(stack) = tree.stack(&value.stack) else { continue };
         for expression in expressions(&stack.template) {
-            if dynamic_references(&expression.to_string()).any(|content| value.occurs_in(content)) {
+            if dynamic_references(&whole_uses(expression)).any(|content| value.occurs_in(content)) {
                 return true;
             }
         }

@@ -171,17 +171,20 @@ fn an_attribute_is_followed_into_the_dynamic_references_of_other_stacks() {
                 "Name": {"Fn::Sub": "${Db.SecretName}"},
                 "Path": {"Fn::GetAtt": ["Db", "Path"]},
                 "Value": {"Fn::GetAtt": ["Db", "Secret"]},
+                "Pair": {"Fn::Sub": "name|${Db.Password}"},
             })),
             "User": {"Properties": {"P": joined(json!({"Fn::GetAtt": ["Child", "Outputs.Out"]}))}},
         }}),
         &json!({"Child": {"template": {
-            "Parameters": {"Name": {"Type": "String"}, "Path": {"Type": "String"}, "Value": {"Type": "String"}},
+            "Parameters": {"Name": {"Type": "String"}, "Path": {"Type": "String"}, "Value": {"Type": "String"},
+                "Pair": {"Type": "String"}},
             "Resources": {
                 "Inner": {},
                 "User": {"Properties": {
                     "A": joined(json!({"Ref": "Name"})),
                     "B": {"Fn::Sub": "{{resolve:ssm:${Path}}}"},
                     "C": {"Ref": "Value"},
+                    "D": joined(json!({"Fn::Select": [0, {"Fn::Split": ["|", {"Ref": "Pair"}]}]})),
                 }},
             },
             "Outputs": {"Out": {"Value": {"Fn::GetAtt": "Inner.Arn"}}},
@@ -192,6 +195,7 @@ fn an_attribute_is_followed_into_the_dynamic_references_of_other_stacks() {
         ("Db", "SecretName", true),
         ("Db", "Path", true),
         ("Db", "Secret", false),
+        ("Db", "Password", false),
         ("Child~Inner", "Arn", true),
         ("Child~Inner", "Token", false),
     ];
