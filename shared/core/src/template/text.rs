@@ -20,6 +20,8 @@ pub(super) struct TextBuilder {
     plain: String,
     /// The ranges of `plain` that are written in the template, in order.
     from_template: Vec<Range<usize>>,
+    /// Whether a secret stands inside a dynamic reference. Such a reference cannot be resolved.
+    has_secret_in_reference: bool,
 }
 
 impl TextBuilder {
@@ -39,6 +41,8 @@ impl TextBuilder {
             match piece {
                 Piece::Plain(plain) => self.plain.push_str(plain),
                 other => {
+                    self.has_secret_in_reference |=
+                        matches!(other, Piece::Secret(_)) && self.is_inside_reference();
                     // A dynamic reference cannot extend over a secret or an unknown piece, so the text before it can
                     // be searched now.
                     self.flush();
@@ -46,6 +50,20 @@ impl TextBuilder {
                 }
             }
         }
+    }
+
+    pub(super) const fn has_secret_in_reference(&self) -> bool {
+        self.has_secret_in_reference
+    }
+
+    /// Whether the template has begun a dynamic reference that has not ended yet.
+    fn is_inside_reference(&self) -> bool {
+        let Some(start) = self.plain.rfind(HEAD) else { return false };
+        let begun = self.plain.get(start..).unwrap_or_default();
+
+        is_within_any(&(start..start + HEAD.len()), &self.from_template)
+            && dynamic_reference::service_of_first_head(begun).is_some()
+            && !begun.contains('}')
     }
 
     pub fn finish(mut self) -> Text {
@@ -116,5 +134,22 @@ mod tests {
             let whole: String = parts.iter().map(|(_, text)| *text).collect();
             assert_eq!(text.stored().unwrap(), whole);
         }
+    }
+
+    #[test]
+    fn a_secret_inside_a_dynamic_reference_is_noticed() {
+        let is_noticed = |from_template: &str, value: &str| {
+            let mut builder = TextBuilder::default();
+            builder.push_template_text(from_template);
+            builder.push_value(&Text::plain(value));
+            builder.push_value(&dynamic_reference::stored_pieces("{{resolve:secretsmanager:name}}"));
+            builder.has_secret_in_reference()
+        };
+
+        assert!(is_noticed("{{resolve:secretsmanager:", ""));
+        assert!(is_noticed("a {{resolve:ssm:", "/app/"));
+        assert!(!is_noticed("{{resolve:secretsmanager:user}}:", ""));
+        assert!(!is_noticed("{{resolve:other:", ""));
+        assert!(!is_noticed("", "{{resolve:secretsmanager:"));
     }
 }

@@ -9,12 +9,12 @@ use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Json, REGION};
 use serde_json::{Value, json};
 
+use crate::command_line::command::{folder, run, text};
+
 /// The time limit of functions in seconds.
 const TIME_LIMIT: u32 = 15;
 
 /// Returns an SSM parameter as a resource. Its value shows what cdkd has sent to AWS.
-use crate::command_line::command::{folder, run, text};
-
 fn shown(name: &str, value: &Value) -> Value {
     json!({"Type": "AWS::SSM::Parameter", "Properties": {"Type": "String", "Name": name, "Value": value}})
 }
@@ -272,6 +272,34 @@ fn what_custom_resources_say_in_confidence_is_kept_for_their_stack() {
     world.destroy_all(&["Confides", "Listens"]);
     assert_eq!(world.find(plain), [""; 0]);
     forgotten(&world);
+}
+
+#[test]
+fn a_secret_attribute_names_no_secret_until_its_handler_has_answered_again() {
+    let world = world();
+    let plain = "plain-named-by-a-handler";
+    let secret = json!({"Name": "named-by-a-handler", "SecretString": plain});
+    world.aws.api().json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    let handler = Handler::new(&world, "custom-names", |event| {
+        Some(success(event, "namer", &json!({"Data": {"AdminSecret": "named-by-a-handler"}})))
+    });
+    let app = |round: u32, value: &Value| {
+        let thing =
+            json!({"Type": "Custom::Thing", "Properties": {"ServiceToken": handler.token, "Round": round}});
+        Stack::with("Names", &json!({"Thing": thing, "Used": shown("/names/used", value)}))
+    };
+    let reference =
+        json!({"Fn::Join": ["", ["{{resolve:secretsmanager:", att("Thing", "AdminSecret"), "}}"]]});
+
+    // The name of the attribute suggests a credential, so the record has only a reference to it.
+    world.deploy(app(1, &json!("first")));
+    let cause = world.try_deploy(app(1, &reference)).refused("IntrinsicResolutionRefusalError");
+    says(&cause, &["dynamic reference", "change one of its properties"]);
+    assert_eq!(given(&world, "/names/used"), "first");
+
+    world.deploy(app(2, &reference));
+    assert_eq!(given(&world, "/names/used"), plain);
+    at_rest(&world, plain);
 }
 
 #[test]
