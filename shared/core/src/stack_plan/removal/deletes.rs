@@ -78,10 +78,9 @@ pub(crate) fn deletes_except(
 ) -> Result<Vec<Step>> {
     let leaving = LeavingResources::from_record(record, is_wanted);
 
-    // This is the order of a deploy, which the loop below reverses. If the recorded dependencies form a cycle, the order of the
-    // record is used instead.
+    // This is the order of a deploy, which the loop below reverses.
     let dependencies = leaving.dependencies(record);
-    let order = dependencies_first(&dependencies).unwrap_or_else(|_| dependencies.keys().cloned().collect());
+    let order = dependencies_first(&dependencies)?;
 
     // All deletes are assumed to take equally long.
     let weights = weights(&dependencies, &order, |_| 1);
@@ -182,6 +181,11 @@ impl LeavingResources {
                 nested::steps_waiting_for_deletes(record, &self.by_step_id, ReplacedResources::LeftOut);
         }
 
+        // After an unfinished deploy, the current resources too may have the dependencies of different templates.
+        if has_cycle && dependencies_first(&dependencies).is_err() {
+            dependencies = without_cycles(&dependencies);
+        }
+
         self.put_custom_leftovers_last(&mut dependencies);
         dependencies
     }
@@ -219,6 +223,24 @@ impl LeavingResources {
             }
         }
     }
+}
+
+/// Leaves out each dependency that would close a cycle, because the deletes in a cycle would wait for each other forever.
+fn without_cycles(dependencies: &Dependencies) -> Dependencies {
+    // A nested stack leaves the record only after its resources, so these dependencies are kept in any case.
+    let mut kept: Dependencies =
+        dependencies.keys().map(|id| (id.clone(), id.ancestors().collect())).collect();
+
+    for (id, deleted_later) in dependencies {
+        for dependency in deleted_later {
+            let behind_dependency =
+                reachable([dependency.clone()], |other| kept.get(other).cloned().unwrap_or_default());
+            if !behind_dependency.contains(id) {
+                kept.entry(id.clone()).or_default().push(dependency.clone());
+            }
+        }
+    }
+    kept
 }
 
 /// Returns the ids of the deletes that have to go before the one with `id`.
@@ -301,4 +323,35 @@ pub(crate) fn is_deleting(policy: DeletionPolicy, type_name: &ResourceType) -> b
 /// Whether the policy of a resource state deletes its resource.
 pub(crate) fn is_deleted_by_policy(state: &ResourceState) -> bool {
     is_deleting(policy_of(state), state.type_name())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tree::NESTED;
+
+    #[test]
+    fn a_cycle_on_record_does_not_make_deletes_wait_for_each_other() {
+        let key = RecordKey::parse("Web", "us-east-1").unwrap();
+        let mut record = Record::new(&key);
+        let queue = "AWS::SQS::Queue";
+        for (address, type_name, needs) in [
+            ("Base", queue, ""),
+            ("Queue", queue, "Child Base"),
+            ("Child", NESTED, "Queue"),
+            ("Child~Queue", queue, ""),
+        ] {
+            let mut state = ResourceState::new(type_name, address);
+            state.set_dependencies(&needs.split_whitespace().map(Into::into).collect::<Vec<_>>());
+            record.put_resource(&address.into(), state);
+        }
+
+        let plan = destroy(&key, &record, &Retained::default()).unwrap();
+        let needs: Dependencies =
+            plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone())).collect();
+        let order = dependencies_first(&needs).unwrap();
+        let position = |id: &str| order.iter().position(|other| other == id).unwrap();
+        assert!(position("Child~Queue") < position("Child"));
+        assert!(position("Queue") < position("Base"));
+    }
 }
