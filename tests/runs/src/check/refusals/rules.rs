@@ -86,9 +86,12 @@ impl PlannedStacks<'_> {
         self.any_stack(|name| {
             let is_follower =
                 intent.follows() && !intent.stacks.contains(&name) && !intent.former.contains(&name);
-            // The record of another tool does not say from which resources its exports come.
             let has_to_follow = self.planned[&name].imports().iter().any(|import| {
-                self.exporter(import).is_some_and(|exporter| self.scene.checker.known(exporter).is_of_tool)
+                // The record of another tool does not say from which resources its exports come.
+                let is_of_tool = self
+                    .exporter(import)
+                    .is_some_and(|exporter| self.scene.checker.known(exporter).is_of_tool);
+                is_of_tool || self.has_other_origin(name, import)
             });
             let loses_optional =
                 self.seen(name).ids.contains_key(OPTIONAL) && self.condition_may_be(name, false);
