@@ -61,23 +61,10 @@ fn eval_call(name: &str, argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> 
         Evaluate::Text(write_text) => {
             let mut builder = TextBuilder::default();
             write_text(argument, scope, at, &mut builder)?;
-            // Otherwise, AWS would get the text of the reference instead of its value.
-            if builder.has_secret_in_reference() {
-                return Err(secret_in_reference_error());
-            }
             Ok(Node::Text(replace_ssm_references(builder.finish(), scope)))
         }
         Evaluate::Condition(_) => Err(intrinsic::only_in_conditions(name, at)),
     }
-}
-
-fn secret_in_reference_error() -> Error {
-    let message = "the name in a dynamic reference contains a secret, such as an attribute of a custom resource \
-                   that cdkd keeps in Secrets Manager";
-    Error::new(Code::IntrinsicResolutionRefusalError, message).hint(
-        "let the custom resource return that name in an attribute of its own, such as `SecretArn`, and without \
-         `NoEcho`. If it does so already, change one of its properties, so that its handler is called again",
-    )
 }
 
 /// Evaluates all function calls in an expression and adds their errors to `errors`. Unlike [`eval`], it does

@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use crate::secrets::dynamic_reference::{self, HEAD, TAIL};
-use crate::value::{Piece, Text};
+use crate::value::{Piece, Reason, Text};
 
 /// Builds a string and remembers which parts of it are written in the template.
 #[derive(Default)]
@@ -20,8 +20,6 @@ pub(super) struct TextBuilder {
     plain: String,
     /// The ranges of `plain` that are written in the template, in order.
     from_template: Vec<Range<usize>>,
-    /// Whether a secret stands inside a dynamic reference. Such a reference cannot be resolved.
-    has_secret_in_reference: bool,
 }
 
 impl TextBuilder {
@@ -41,19 +39,22 @@ impl TextBuilder {
             match piece {
                 Piece::Plain(plain) => self.plain.push_str(plain),
                 other => {
-                    self.has_secret_in_reference |=
+                    let is_secret_in_reference =
                         matches!(other, Piece::Secret(_)) && self.is_inside_reference();
+
                     // A dynamic reference cannot extend over a secret or an unknown piece, so the text before it can
                     // be searched now.
                     self.flush();
                     self.finished.push(other.clone());
+
+                    // AWS would get the text of the outer reference instead of its value. This is no error yet, because
+                    // a custom resource may return the name as plain text before the value is needed.
+                    if is_secret_in_reference {
+                        self.finished.push(Piece::Unknown(Reason::secret_in_reference()));
+                    }
                 }
             }
         }
-    }
-
-    pub(super) const fn has_secret_in_reference(&self) -> bool {
-        self.has_secret_in_reference
     }
 
     /// Whether the template has begun a dynamic reference that has not ended yet.
@@ -143,7 +144,7 @@ mod tests {
             builder.push_template_text(from_template);
             builder.push_value(&Text::plain(value));
             builder.push_value(&dynamic_reference::stored_pieces("{{resolve:secretsmanager:name}}"));
-            builder.has_secret_in_reference()
+            builder.finish().unknown() == Some(&Reason::secret_in_reference())
         };
 
         assert!(is_noticed("{{resolve:secretsmanager:", ""));

@@ -51,6 +51,13 @@ pub enum Reason {
     Other(String),
 }
 
+impl Reason {
+    /// Returns the reason for a dynamic reference whose name contains a secret, and which so cannot be resolved.
+    pub(crate) fn secret_in_reference() -> Self {
+        Self::Other("known once the name in its dynamic reference is no secret".to_owned())
+    }
+}
+
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
