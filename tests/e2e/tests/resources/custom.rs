@@ -299,7 +299,7 @@ fn a_secret_attribute_names_no_secret_until_its_handler_has_answered_again() {
 
     world.deploy(app(2, &reference));
     assert_eq!(given(&world, "/names/used"), plain);
-    at_rest(&world, plain);
+    assert_eq!(world.find(plain), [""; 0]);
 }
 
 #[test]
