@@ -139,7 +139,10 @@ impl UnplannedStack {
             return plan.spare(SparedLeftovers::all(&plan.deletes, &self.record, given_up));
         }
         if self.only_forgets {
-            return plan.spare(SparedLeftovers::only_stuck(&plan.deletes));
+            let spared = SparedLeftovers::only_stuck(&plan.deletes);
+            let warnings = plan.warnings_of_untried_deletes(&spared);
+            plan.warnings.extend(warnings);
+            return plan.spare(spared);
         }
         // A stack that is removed tries each delete once more, as a destroy does.
         if self.reason().leaves() {

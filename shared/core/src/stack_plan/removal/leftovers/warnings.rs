@@ -55,6 +55,20 @@ impl Plan {
         }
         warnings
     }
+
+    /// Returns a warning for each delete that `spared` postpones in a run which only releases resources.
+    pub(crate) fn warnings_of_untried_deletes(&self, spared: &SparedLeftovers) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for step in self.deletes.iter().filter(|step| spared.is_postponed(step)) {
+            let Some(state) = &step.before else { continue };
+            let leftover = describe(state.type_name(), state.id(), &step.address);
+            warnings.push(format!(
+                "{leftover} is still in AWS, because a delete has failed earlier. This run only releases resources, \
+                 so its delete stays pending, and the next deploy decides on it"
+            ));
+        }
+        warnings
+    }
 }
 
 /// Returns the words with which each warning about a leftover begins.
