@@ -206,6 +206,11 @@ impl Stacks {
         let sent = json!([template, request.parameters]).to_string();
         account()
             .look_for(&[SECRET, LEAKED], sent.as_bytes(), || format!("the stack {name} of CloudFormation"));
+        // The message is that of CloudFormation (<https://github.com/getmoto/moto/pull/10235>).
+        if fields(&template["Resources"]).next().is_none() {
+            return Err("Template format error: At least one Resources member must be defined.".to_owned());
+        }
+
         let before = self.begin(name).clone();
         let defaults = fields(&template["Parameters"])
             .map(|(name, parameter)| (name.clone(), parameter["Default"].clone()));
