@@ -115,6 +115,14 @@ fn find_refusal(
         return Some(Refusal { reason, hint: DEPLOY_UNTIL_SUCCESS });
     }
 
+    if revision.templates.get(path).is_some_and(|template| has_no_resources(template, record)) {
+        return Some(Refusal {
+            reason: "it has no resources any more, and CloudFormation refuses such a template".to_owned(),
+            hint: "give the stack a resource, deploy it, and release again. If you no longer need the stack, remove it \
+                   instead: destroy it, or take a nested stack out of the app and deploy",
+        });
+    }
+
     // A held export has left the template, and stays until its consumers are deployed. `describe_difference` can miss
     // it, because it skips the exports of a template with a macro, which may add any export.
     if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
@@ -127,6 +135,14 @@ fn find_refusal(
         });
     }
     None
+}
+
+/// Whether CloudFormation would find no resource in a template, as after the user has released the last one.
+fn has_no_resources(template: &Value, record: &Record) -> bool {
+    let declares_none = template["Resources"].as_object().is_none_or(Map::is_empty);
+    let has_some_from_macro = template.get("Transform").is_some() && record.addresses().next().is_some();
+
+    declares_none && !has_some_from_macro
 }
 
 /// Returns a resource whose move to another stack or logical id is unfinished. Such a move shows as a departure in the
@@ -232,6 +248,21 @@ mod tests {
             let error = refusal(fields).unwrap();
             assert!(error.code() == Code::CannotRelease && error.message().contains(why), "{error}");
         }
+    }
+
+    #[test]
+    fn e51_a_stack_without_resources_does_not_go_back() {
+        let key = RecordKey::parse("Web", "eu-west-1").unwrap();
+        let refusal = |template: Value| {
+            let record = Record::parse(br#"{"version": 9, "resources": {}}"#, &key).unwrap();
+            let revision =
+                Revision { templates: [(StackPath::ROOT, template)].into(), ..Revision::default() };
+            check_releasable(&key, &[(StackPath::ROOT, record)].into(), &revision).err()
+        };
+
+        assert!(refusal(json!({"Resources": {}})).unwrap().message().contains("no resources"));
+        assert!(refusal(json!({"Transform": "Macro", "Resources": {}})).is_some());
+        assert!(refusal(json!({"Resources": {"CDKMetadata": {"Type": "AWS::CDK::Metadata"}}})).is_none());
     }
 
     #[test]
