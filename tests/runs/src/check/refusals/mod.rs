@@ -771,6 +771,7 @@ impl<'a> PlannedStacks<'a> {
                 values.iter().any(|value| before.values_of(export).any(|now| now != value))
             };
             is_taken
+                || self.has_emptied_template(*name, stack)
                 || is_shared
                 || checker.known(*name).imports.iter().any(is_old)
                 || !checker.can_follow(*name)
@@ -779,6 +780,14 @@ impl<'a> PlannedStacks<'a> {
                 || is_retired
                 || self.has_queue_with_imported_secret(*name, stack)
         })
+    }
+
+    /// Whether a stack or its nested stack has no resource left, because the user has released the last one.
+    fn has_emptied_template(&self, name: StackName, stack: &Stack) -> bool {
+        let paths = &self.seen(name).ids;
+        let has_nested_resource = paths.keys().any(|path| path.starts_with(INNER));
+
+        paths.is_empty() || stack.has_nested() && !has_nested_resource
     }
 
     /// The import into CloudFormation writes the properties of a queue, and nothing shows that CloudFormation resolves a dynamic
