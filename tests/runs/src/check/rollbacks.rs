@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::past::{Completion, PastRun, Picture, Purpose, Reach, StackPicture};
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{Source, StackName};
@@ -89,12 +91,36 @@ impl Scene<'_> {
         };
         for stack in rolled_back.members.iter().filter(|stack| named.is_empty() || named.contains(stack)) {
             if reach.is_certain
+                && !self.stays_for_its_predecessor(run, *stack)
                 && !later.iter().any(|other| other.touched.contains(stack) && is_foreign(other))
             {
                 stacks.insert(*stack);
             }
         }
         stacks
+    }
+
+    /// Whether the rollback says that it leaves a stack alone because an older stack had its name, and that is true.
+    /// Nothing records when a stack was destroyed, so cdkd cannot tell whether the older one existed at the target.
+    fn stays_for_its_predecessor(&self, run: &Run, stack: StackName) -> bool {
+        let has_destroyed =
+            |other: &PastRun| other.purpose == Purpose::Other && other.touched.contains(&stack);
+        let had_predecessor = self.checker.past.runs.iter().any(|other| has_destroyed(other));
+
+        let mut warnings = run.result["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let is_admitted = warnings.any(|warning| {
+            warning.starts_with(&format!("{stack} (")) && warning.contains("an older stack had the same name")
+        });
+        // A repeated rollback finds nothing left to do, and so has no result.
+        let follows_rollback = self
+            .checker
+            .past
+            .runs
+            .last()
+            .is_some_and(|last| matches!(last.purpose, Purpose::Rollback { .. }));
+        let is_repeat = follows_rollback && run.outcomes.is_empty();
+
+        had_predecessor && (is_admitted || is_repeat)
     }
 
     /// Describes how a stack differs from its `earlier` picture, which is `None` if the stack did not exist.
