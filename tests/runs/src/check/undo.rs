@@ -10,7 +10,7 @@ use super::things::is_about_thing;
 use super::view::View;
 use super::{Checked, Checker, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
-use crate::aws::cloud::{Change, Operation, Resource};
+use crate::aws::cloud::{Change, Operation, QUEUE, Resource};
 use crate::aws::faults::{Incident, Target};
 use crate::run::{Command, Run};
 
@@ -120,9 +120,26 @@ impl Scene<'_> {
             let is_as_before = current.is_some_and(|current| {
                 self.is_as_before(current, was) || self.lacks_only_imported_texts(run, current, was)
             });
-            ensure(is_as_before || cannot_be_restored, law("an old resource is not as before"), detail)?;
+            let is_cleared = current.is_none() && self.clears_unfinished_first_deploy(stack, first, was);
+            ensure(
+                is_as_before || cannot_be_restored || is_cleared,
+                law("an old resource is not as before"),
+                detail,
+            )?;
         }
         Ok(())
+    }
+
+    /// Whether the `first` call for a resource deletes what an unfinished first deploy of the stack has left. Before it
+    /// deploys such a stack again, `cdk deploy` deletes all of it. A queue has data, so it is not excused.
+    fn clears_unfinished_first_deploy(&self, stack: StackName, first: &Change, was: &Resource) -> bool {
+        let before = self.before.stack(stack);
+        let is_unfinished = before.has_record && !before.was_deployed;
+
+        is_unfinished
+            && first.operation == Operation::Delete
+            && was.type_name != QUEUE
+            && !self.checker.adopted.contains(&was.serial)
     }
 
     /// Returns the first call of a stack for each resource that it has changed. Those of an earlier run do not count.
