@@ -112,6 +112,7 @@ fn the_commands_of_the_page_about_your_app_work_as_they_are_written() {
 
     assert_eq!(failed, ["cargo xtask local cdkdctl deploy target/hello -c greeting=Hey -c queue=jobs"]);
     assert!(shell.run("cargo xtask local status").contains(r#""up": false"#));
+    shell.run("test ! -e target/local/bin/aws");
     shell.check_nothing_has_left();
 }
 

@@ -135,11 +135,17 @@ impl Running {
         written.and_then(|()| fs::rename(&unfinished, file())).map_err(|error| error.to_string())
     }
 
-    /// Ends the processes and removes the file.
+    /// Ends the processes, and removes the files that name their ports.
     pub fn stop(&self) -> Result<(), String> {
         self.emulator.stop()?;
         if let Some(proxy) = &self.proxy {
             proxy.stop()?;
+        }
+
+        // The AWS CLI in this folder would call a port that another program may get.
+        let commands = folder().join("bin");
+        if commands.exists() {
+            fs::remove_dir_all(&commands).map_err(|error| format!("{}: {error}", commands.display()))?;
         }
         fs::remove_file(file()).map_err(|error| error.to_string())
     }
