@@ -9,17 +9,17 @@
 //!   One reference cannot contain another, so such an attribute has to remain plain text.
 //!
 //! Both searches look for the name of the attribute in the JSON text of expressions. That for delimiters may report too
-//! much: it takes `Db.NameSuffix` for `Db.Name`. That for dynamic references matches whole names, because an attribute
-//! that it finds is recorded as plain text.
+//! much: it takes `Db.NameSuffix` for `Db.Name`. That for dynamic references matches whole names, and skips what a
+//! condition turns off, because an attribute that it finds is recorded as plain text.
 
 use std::collections::BTreeSet;
 
+use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::secrets::dynamic_reference::{HEAD, TAIL};
-use crate::state::tree::NESTED;
-use crate::template::{StackTree, Template};
+use crate::template::{OpenedStack, StackTree, Template, is_condition_met};
 
 /// How templates use one attribute of one resource.
 #[derive(Default)]
@@ -142,14 +142,12 @@ impl StackValue {
     }
 
     /// Returns what receives this value in other stacks: parameters of nested stacks, and outputs that the parent reads.
-    fn receivers(&self, template: &Template) -> Vec<Self> {
+    fn receivers(&self, stack: &OpenedStack<'_>) -> Vec<Self> {
         let mut receivers = Vec::new();
-        for (logical_id, resource) in &template.resources {
-            if resource.type_name == NESTED
-                && let Some(parameters) = resource.properties["Parameters"].as_object()
-            {
+        for (logical_id, resource) in stack.nested_resources() {
+            if let Some(parameters) = resource.properties["Parameters"].as_object() {
                 for (name, expression) in parameters {
-                    if self.occurs_in(&whole_uses(expression)) {
+                    if self.occurs_in(&whole_uses(expression, &stack.conditions)) {
                         receivers.push(Self::parameter(self.stack.child(logical_id), name));
                     }
                 }
@@ -158,8 +156,8 @@ impl StackValue {
 
         if !self.stack.is_root() {
             let (parent, logical_id) = self.stack.address().parts();
-            for (name, output) in &template.outputs {
-                if self.occurs_in(&whole_uses(&output.value)) {
+            for (name, output) in &stack.template.outputs {
+                if self.occurs_in(&whole_uses(&output.value, &stack.conditions)) {
                     receivers.push(Self::attribute(parent.clone(), &logical_id, &format!("Outputs.{name}")));
                 }
             }
@@ -168,21 +166,33 @@ impl StackValue {
     }
 }
 
-/// Returns the JSON text of an expression without the calls that pass on only a piece of their input. If a piece of a
-/// value names a secret, another piece may be a password.
-fn whole_uses(expression: &Value) -> String {
-    fn remove_pieces(expression: &mut Value) {
-        match expression {
-            Value::Object(members) if members.contains_key("Fn::Select") => *expression = Value::Null,
-            Value::Object(members) => members.values_mut().for_each(remove_pieces),
-            Value::Array(items) => items.iter_mut().for_each(remove_pieces),
-            _ => {}
-        }
+/// Returns the JSON text of an expression without the parts that do not use a value as a whole.
+fn whole_uses(expression: &Value, conditions: &IndexMap<String, bool>) -> String {
+    let mut expression = expression.clone();
+    remove_other_uses(&mut expression, conditions);
+    expression.to_string()
+}
+
+/// Removes each `Fn::Select`: if a piece of a value names a secret, another piece may be a password. Also removes the
+/// branch that an `Fn::If` does not take: a value that is a name in one branch may be a password in the other.
+fn remove_other_uses(expression: &mut Value, conditions: &IndexMap<String, bool>) {
+    if let Some(arguments) = expression.get("Fn::If") {
+        *expression = match arguments[0].as_str().and_then(|name| conditions.get(name)) {
+            Some(true) => arguments[1].clone(),
+            Some(false) => arguments[2].clone(),
+            None => Value::Null,
+        };
+        return remove_other_uses(expression, conditions);
     }
 
-    let mut expression = expression.clone();
-    remove_pieces(&mut expression);
-    expression.to_string()
+    match expression {
+        Value::Object(members) if members.contains_key("Fn::Select") => *expression = Value::Null,
+        Value::Object(members) => {
+            members.values_mut().for_each(|member| remove_other_uses(member, conditions));
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| remove_other_uses(item, conditions)),
+        _ => {}
+    }
 }
 
 /// Whether a whole value is part of a dynamic reference, in its own stack or in one to which it is passed.
@@ -192,13 +202,14 @@ fn reaches_dynamic_reference(tree: &StackTree<'_>, start: StackValue) -> bool {
     while let Some(value) = waiting.pop() {
         // A nested stack whose condition is false is not in the tree.
         let Ok(stack) = tree.stack(&value.stack) else { continue };
-        for expression in expressions(&stack.template) {
-            if dynamic_references(&whole_uses(expression)).any(|content| value.occurs_in(content)) {
+        for expression in active_expressions(stack) {
+            let uses = whole_uses(expression, &stack.conditions);
+            if dynamic_references(&uses).any(|content| value.occurs_in(content)) {
                 return true;
             }
         }
 
-        for receiver in value.receivers(&stack.template) {
+        for receiver in value.receivers(stack) {
             if !seen.contains(&receiver) {
                 seen.push(receiver.clone());
                 waiting.push(receiver);
@@ -216,6 +227,20 @@ fn mentions_any_parameter(text: &str, template: &Template) -> bool {
 fn expressions(template: &Template) -> impl Iterator<Item = &Value> {
     let properties = template.resources.values().map(|resource| &resource.properties);
     properties.chain(template.outputs.values().map(|output| &output.value))
+}
+
+/// Returns the properties of the resources and the values of the outputs that no condition turns off.
+fn active_expressions<'s>(stack: &'s OpenedStack<'_>) -> Vec<&'s Value> {
+    let mut active = Vec::new();
+    for (_, resource) in stack.template.active_resources(&stack.conditions) {
+        active.push(&resource.properties);
+    }
+    for output in stack.template.outputs.values() {
+        if is_condition_met(output.condition.as_deref(), &stack.conditions) {
+            active.push(&output.value);
+        }
+    }
+    active
 }
 
 /// Returns the content of each dynamic reference in the JSON of an expression, also if `Fn::Join` puts the reference together.

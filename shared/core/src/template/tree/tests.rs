@@ -162,6 +162,29 @@ fn values_pass_down_as_parameters_and_up_as_outputs() {
 }
 
 #[test]
+fn an_attribute_is_in_no_dynamic_reference_that_a_condition_turns_off() {
+    let named_by = |name: &str| json!({"Fn::Sub": format!("{{{{resolve:secretsmanager:${{Db.{name}}}}}}}")});
+    let fixture = Fixture::new(
+        json!({
+            "Conditions": {"Never": {"Fn::Equals": ["a", "b"]}},
+            "Resources": {
+                "Db": {},
+                "User": {"Properties": {"P": {"Fn::If": ["Never", named_by("Skipped"), named_by("Taken")]}}},
+                "Off": {"Condition": "Never", "Properties": {"P": named_by("OfResource")}},
+            },
+            "Outputs": {"Off": {"Condition": "Never", "Value": named_by("OfOutput")}},
+        }),
+        &json!({}),
+    );
+    let tree = fixture.tree().unwrap();
+
+    for attribute in ["Taken", "Skipped", "OfResource", "OfOutput"] {
+        let uses = AttributeUses::find(&tree, &"Db".into(), attribute);
+        assert_eq!(uses.is_in_dynamic_reference, attribute == "Taken", "{attribute}");
+    }
+}
+
+#[test]
 fn an_attribute_is_followed_into_the_dynamic_references_of_other_stacks() {
     let joined = |name: Value| json!({"Fn::Join": ["", ["{{resolve:secretsmanager:", name, "}}"]]});
     let fixture = Fixture::new(
