@@ -88,13 +88,8 @@ pub(super) fn with_placeholders(node: &Node) -> Result<(Value, SecretPlaceholder
 
 /// Returns the error for a value that should be known by the time of its step.
 pub(super) fn not_known(reason: &Reason) -> Error {
-    if *reason == Reason::secret_in_reference() {
-        let message = "the name in a dynamic reference contains a secret, such as an attribute of a custom resource \
-                       that cdkd keeps in Secrets Manager";
-        return Error::new(Code::IntrinsicResolutionRefusalError, message).hint(
-            "let the custom resource return that name in an attribute of its own, such as `SecretArn`, and without \
-             `NoEcho`. If it does so already, change one of its properties, so that its handler is called again",
-        );
+    if let Some(refusal) = reason.refusal() {
+        return refusal;
     }
 
     Error::new(

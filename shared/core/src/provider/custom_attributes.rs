@@ -20,7 +20,7 @@ use crate::schema;
 use crate::secrets::attribute_store::{
     self, AttributeStore, KeptResponse, cannot_be_credential, is_kept_on_suspicion, store_named_in,
 };
-use crate::secrets::chance::{is_address, names_credential};
+use crate::secrets::chance::{is_address, is_arn_of_secret, names_credential};
 use crate::secrets::redactor::Redactor;
 use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::state::ResourceState;
@@ -125,10 +125,19 @@ impl Response<'_> {
     /// ```text
     /// {"Host": "***", "Password": "***", "cdkd:noEcho": "{client token}@{store}"}
     /// ```
+    ///
+    /// The ARN of a secret gets no mask. It only says where that secret is, and a dynamic reference needs it as text.
     fn conceal_whole_response(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
         store.keep_response(self.kept_response.call, self.execution, data);
-        let names = data.as_object().into_iter().flat_map(Map::keys);
-        let mut masked: Value = names.map(|name| (redactor.text(name), MASK)).collect();
+
+        let mut masked = json!({});
+        for (name, value) in data.as_object().into_iter().flatten() {
+            let recorded = match value.as_str() {
+                Some(text) if is_arn_of_secret(text) && !redactor.finds_plaintext_in(text) => text,
+                _ => MASK,
+            };
+            masked[redactor.text(name)] = json!(recorded);
+        }
         masked[NO_ECHO] = json!(self.kept_response.to_string());
         masked
     }

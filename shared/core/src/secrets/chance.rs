@@ -70,6 +70,17 @@ pub fn is_arn(text: &str) -> bool {
         && text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/-_.+@*$!".contains(letter))
 }
 
+/// Whether a text is the complete ARN of a secret in Secrets Manager, which ends in a hyphen and six random characters.
+/// So an ARN to which a handler has appended a value is not.
+pub(crate) fn is_arn_of_secret(text: &str) -> bool {
+    let Some(arn) = Arn::parse(text) else { return false };
+    let Some(name) = arn.resource.strip_prefix("secret:") else { return false };
+    let Some((_, suffix)) = name.rsplit_once('-') else { return false };
+
+    let is_complete = suffix.len() == 6 && suffix.chars().all(|letter| letter.is_ascii_alphanumeric());
+    arn.service == "secretsmanager" && is_arn(text) && is_complete && !name.contains(':')
+}
+
 pub(super) fn is_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
         && text.chars().all(|letter| letter == '-' || letter.is_ascii_hexdigit())
@@ -324,4 +335,21 @@ fn switches_case_often(word: &str) -> bool {
     let has_short_runs =
         lower_case_runs.len() >= 4 && lower_case_runs.iter().sum::<usize>() * 2 < lower_case_runs.len() * 5;
     word.len() >= 12 && has_short_runs && word.contains(|letter: char| letter.is_ascii_uppercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_complete_arn_of_a_secret_is_one() {
+        let arn = "arn:aws:secretsmanager:eu-west-1:123456789012:secret:app/db-AbCd3f";
+        assert!(is_arn_of_secret(arn));
+
+        for appended in ["|hunter2", "/hunter2", ":pass-hunter", " "] {
+            assert!(!is_arn_of_secret(&format!("{arn}{appended}")), "{appended}");
+        }
+        assert!(!is_arn_of_secret("app/db-AbCd3f"));
+        assert!(!is_arn_of_secret(&arn.replace("secretsmanager", "ssm")));
+    }
 }

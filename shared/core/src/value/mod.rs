@@ -32,6 +32,7 @@ pub use self::equality::strictly_equal;
 pub use self::secret::{GeneratedSecret, MASK, Secret};
 pub use self::text::{Piece, Text};
 use crate::address::ResourceAddress;
+use crate::error::{Code, Error};
 
 /// The reason why a value is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,21 @@ impl Reason {
     /// Returns the reason for a dynamic reference whose name contains a secret, and which so cannot be resolved.
     pub(crate) fn secret_in_reference() -> Self {
         Self::Other("known once the name in its dynamic reference is no secret".to_owned())
+    }
+
+    /// Returns the error for a value that is still unknown when it is needed, if the user can change that.
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        if *self != Self::secret_in_reference() {
+            return None;
+        }
+
+        let message = "the name in a dynamic reference contains a secret, such as an attribute of a custom resource \
+                       that cdkd keeps in Secrets Manager";
+        Some(Error::new(Code::IntrinsicResolutionRefusalError, message).hint(
+            "let the custom resource return the complete ARN of the secret in a new attribute, such as `SecretArn`, or \
+             the name of a parameter without `NoEcho`. Use that attribute. So that the resource answers again, \
+             change one of its properties too",
+        ))
     }
 }
 

@@ -303,6 +303,44 @@ fn a_secret_attribute_names_no_secret_until_its_handler_has_answered_again() {
 }
 
 #[test]
+fn a_response_with_no_echo_can_have_the_arn_for_a_dynamic_reference() {
+    let world = world();
+    let (named, beside) = ("plain-named-in-confidence", "plain-beside-the-name");
+    let secret = json!({"Name": "named-in-confidence", "SecretString": named});
+    let created = world.aws.api().json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    let handler = Handler::new(&world, "custom-names-quietly", move |event| {
+        let data = json!({"SecretArn": created["ARN"], "Secret": beside});
+        Some(success(event, "namer", &json!({"NoEcho": true, "Data": data})))
+    });
+    let app = |round: u32| {
+        let thing =
+            json!({"Type": "Custom::Thing", "Properties": {"ServiceToken": handler.token, "Round": round}});
+        let value = format!("{round}:{{{{resolve:secretsmanager:${{Thing.SecretArn}}}}}}");
+        let used = shown("/quiet/used", &json!({ "Fn::Sub": value }));
+        let other = shown("/quiet/other", &att("Thing", "Secret"));
+        Stack::with("Quiet", &json!({"Thing": thing, "Used": used, "Other": other}))
+    };
+    let check_live = |round: u32| {
+        assert_eq!(given(&world, "/quiet/used"), format!("{round}:{named}"));
+        assert_eq!(given(&world, "/quiet/other"), beside);
+        assert_eq!(world.find(named), [""; 0]);
+        assert_eq!(world.find(beside), [""; 0]);
+    };
+
+    world.deploy(app(1));
+    check_live(1);
+    run(world.aws.api(), &["scrub", "--fail", "Quiet"]).shows("");
+    assert_eq!(world.deploy(app(1)).word(), "unchanged");
+
+    // The rollback calls the handler again.
+    world.fail("AWS::SSM::Parameter", "UPDATE", "/quiet/used");
+    world.try_deploy(app(2)).refused("ProvisioningFailed");
+    check_live(1);
+    world.deploy(app(1));
+    check_live(1);
+}
+
+#[test]
 fn only_a_run_that_calls_handlers_looks_for_what_they_have_left() {
     let world = world_with_time_limit(TIME_LIMIT);
     let handler = Handler::new(&world, "custom-tidy", |event| Some(success(event, "tidy", &json!({}))));

@@ -109,12 +109,16 @@ pub fn output_entries(outputs: &IndexMap<String, OutputValue>) -> OutputEntries 
 /// Returns what the outputs publish, in stored form. This changes no record: `export_state::publish` writes the result.
 ///
 /// # Errors
-/// Returns [`Code::InternalError`] for an unknown value. Once the resources exist, every value is known.
+/// Fails for an unknown value. Once the resources exist, only a dynamic reference with a secret in its name is unknown.
 pub fn to_published(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
     let listing = output_entries(outputs);
     let mut published = Published { warnings: listing.warnings, ..Published::default() };
     for (key, entry) in listing.entries {
         let value = entry.value.stored().map_err(|reason| {
+            if let Some(refusal) = reason.refusal() {
+                let message = format!("in output `{}`, {}", entry.output, refusal.message());
+                return refusal.with_message(message);
+            }
             let message = format!("output `{}` is not known after the deploy: {reason}", entry.output);
             Error::new(Code::InternalError, message)
         })?;
