@@ -19,6 +19,20 @@ def _take_all() -> list[dict[str, str]]:
     return [_denials.pop(0) for _ in range(len(_denials))]
 
 
+def _is_existing_role_of_cdkd(principal: str) -> bool:
+    """Returns whether a principal is a session of a role of cdkd that has not been deleted.
+
+    An invocation that an event has started can outlive an uninstall. IAM then denies all its calls, whatever the
+    policies of its role were.
+    """
+    from ministack.services import iam
+
+    if ":assumed-role/cdkd-" not in principal:
+        return False
+    account, role = principal.split(":")[4], principal.split("/")[1]
+    return bool(iam._roles.contains_scoped(account, None, role))
+
+
 def install() -> None:
     enforce = iam_evaluator.enforce
     handle_admin = app._handle_admin_config_request
@@ -26,7 +40,7 @@ def install() -> None:
     def enforce_and_note(access_key: str, action: str, *arguments: Any, **options: Any) -> Any:
         denial = enforce(access_key, action, *arguments, **options)
         principal = getattr(denial, "principal_arn", "")
-        if ":assumed-role/cdkd-" in principal:
+        if _is_existing_role_of_cdkd(principal):
             role = principal.split("/")[1]
             _denials.append({"role": role, "action": action, "resource": options.get("resource_arn", "*")})
         return denial
