@@ -15,8 +15,11 @@ impl LocalAws {
     /// Returns the calls of cdkd since a mark, without those about its own documents, credentials and assets.
     pub fn calls_outside(&self, mark: u64) -> impl Iterator<Item = LogEntry> {
         let buckets = [self.state_bucket(), self.runs_bucket()];
+        // A function that works for some seconds looks whether its run is cancelled.
+        let cancellations = format!("{}/cancellations/", self.uploads_bucket());
         self.fault_proxy().log(mark).into_iter().filter(move |request| {
             let is_own = match request.service.as_str() {
+                "s3" if request.resource.starts_with(&cancellations) => request.operation == "HeadObject",
                 "s3" => buckets.contains(&request.resource.split('/').next().unwrap_or_default()),
                 "ssm" => request.resource.starts_with("/cdkd/"),
                 "stepfunctions" => {
