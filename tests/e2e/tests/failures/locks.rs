@@ -527,23 +527,28 @@ fn late(world: &World, stack: &str, requests: RuleBuilder, status: u16) {
 }
 
 /// The lock now belongs to another run, or to this one after it was redriven. No step of the old run changes
-/// anything any more, and a function that is at work stops at its next step.
+/// anything any more.
 #[test]
 fn l14_a_step_that_finds_the_lock_not_its_own_stops_before_any_call() {
     let world = world();
+    let _quiet = world.quiet();
     let api = world.aws.api();
     world.deploy(parameter("Overtaken", "1"));
     let other = ended(&world);
+
+    // The run is stopped in the middle, and Lambda ends its function. So all later requests come from the steps below.
     let update = FaultRule::on("cloudcontrol", "UpdateResource").resource("Overtaken");
-    let gate = world.aws.fault_proxy().hold(update, When::Before);
-    let input = json!({ "assembly": world.upload(&parameter("Overtaken", "2").into()) });
-    let mine = api.start_execution("cdkd-deploy", &input).unwrap();
-    gate.wait_until_held(PATIENCE).unwrap();
-    let nonce = world.aws.lock("Overtaken").unwrap().unwrap()["nonce"].clone();
+    let gate = Gate::for_all(&world, update, When::Before);
+    let mine = world.start_deploy(parameter("Overtaken", "2"), json!({}));
+    gate.wait();
+    api.stop_execution(&mine).unwrap();
+    std::thread::sleep(Duration::from_secs(u64::from(TIME_LIMIT) + 1));
+
+    let own_lock = world.aws.lock("Overtaken").unwrap().unwrap();
     let run = json!({
         "execution": mine, "name": mine.rsplit(':').next().unwrap(), "operation": "deploy", "dryRun": false,
     });
-    let stack = json!({ "stack": "Overtaken", "region": "us-east-1", "nonce": nonce });
+    let stack = json!({ "stack": "Overtaken", "region": "us-east-1", "nonce": own_lock["nonce"] });
     let steps = [
         ("cdkd-save-state", "publish"),
         ("cdkd-save-state", "commit"),
@@ -552,34 +557,55 @@ fn l14_a_step_that_finds_the_lock_not_its_own_stops_before_any_call() {
         ("cdkd-provision", "cleanUp"),
     ];
     let before = world.record("Overtaken");
-    let mut held = Vec::new();
     for (execution, nonce) in [(mine.as_str(), "n2"), (other.as_str(), "n")] {
-        held = lock(&world, "Overtaken", Some(execution), nonce);
+        lock(&world, "Overtaken", Some(execution), nonce);
         for (function, action) in steps {
             let payload = json!({ "action": action, "run": run, "stack": stack });
             let mark = world.mark();
             let error = api.invoke(function, &payload).unwrap_err();
             assert_eq!(error.code(), Some("LockLostError"), "{function} {action}: {error}");
-            assert_eq!(world.cloud_control(mark), 0, "{function} {action}");
-            let mut writes = world.writes(mark, "Overtaken");
-            // The function of the run is still at work.
-            let key = |write: &str| write.split_once('/').map(|(_, key)| key.to_owned()).unwrap_or_default();
-            writes.retain(|write| !is_renewal(&world, &key(write)) && !write.ends_with("/progress.json"));
-            assert_eq!(writes, [""; 0], "{function} {action}");
+            assert_eq!(world.cloud_control(mark), 0, "{function} {action}: {:#?}", world.since(mark));
+            assert_eq!(world.writes(mark, "Overtaken"), [""; 0], "{function} {action}");
         }
     }
     assert_eq!(world.record("Overtaken"), before);
-    let rule = gate.rule();
-    gate.resume();
-    let outcome = api.wait(&mine).unwrap();
-    world.aws.fault_proxy().remove_rule(rule);
-    assert_eq!(outcome.error.as_deref(), Some("LockLostError"), "{outcome}");
-    // At its end, the run does not touch the lock of the other one.
-    let now = api.get_object(world.aws.state_bucket(), &lock_key("Overtaken")).unwrap();
-    assert_eq!(now, Some(held));
+
+    // Only the lock has kept the steps from working.
+    drop(gate);
+    lock(&world, "Overtaken", Some(&mine), own_lock["nonce"].as_str().unwrap());
+    let recover = json!({ "action": "recover", "run": run, "stack": stack });
+    let mark = world.mark();
+    let response = api.invoke("cdkd-provision", &recover);
+    assert_ne!(world.writes(mark, "Overtaken"), [""; 0], "{response:?}");
+
     world.deploy(parameter("Overtaken", "3"));
     world.destroy("Overtaken");
     world.check_not_on_record("Overtaken");
+}
+
+/// Another run gets the lock while a function is at work. The old run fails, and leaves that lock alone.
+#[test]
+fn l14_a_run_that_loses_its_lock_stops_at_its_next_step() {
+    let world = world();
+    let _quiet = world.quiet();
+    let api = world.aws.api();
+    world.deploy(parameter("Outrun", "1"));
+    let other = ended(&world);
+
+    let update = FaultRule::on("cloudcontrol", "UpdateResource").resource("Outrun");
+    let gate = Gate::for_all(&world, update, When::Before);
+    let mine = world.start_deploy(parameter("Outrun", "2"), json!({}));
+    gate.wait();
+    let foreign = lock(&world, "Outrun", Some(&other), "n");
+    drop(gate);
+
+    let outcome = api.wait(&mine).unwrap();
+    assert_eq!(outcome.error.as_deref(), Some("LockLostError"), "{outcome}");
+    assert_eq!(api.get_object(world.aws.state_bucket(), &lock_key("Outrun")).unwrap(), Some(foreign));
+
+    world.deploy(parameter("Outrun", "3"));
+    world.destroy("Outrun");
+    world.check_not_on_record("Outrun");
 }
 
 #[test]
