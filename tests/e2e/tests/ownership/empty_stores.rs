@@ -64,21 +64,21 @@ fn a_retained_table_gets_a_new_key_only_if_the_loss_is_allowed() {
 #[test]
 fn a_retained_table_that_is_renamed_and_changed_is_a_loss_and_one_that_only_leaves_is_none() {
     let world = world();
-    deploy_full_table(&world, "Twins", &retained(table("id")));
+    deploy_full_table(&world, "Lookalike", &retained(table("id")));
     let mut changed = retained(table("id"));
     changed["Properties"]["StreamSpecification"] = json!({ "StreamViewType": "KEYS_ONLY" });
     let renamed = resources("Purchases", &changed);
     let guarded = "deploy --moves auto --refuse-data-loss";
 
-    let said = command(&world, "Twins", &renamed, guarded).refuses("`--moves FILE`");
+    let said = command(&world, "Lookalike", &renamed, guarded).refuses("`--moves FILE`");
     assert!(!said.contains("--moves auto"), "{said}");
 
     // A failed deploy has retained the empty table, so the next plan creates none.
-    roll_back(&world, "Twins", renamed.clone());
-    command(&world, "Twins", &renamed, guarded).refuses("DataLossRefused");
-    assert!(app_sees_order(&world, "Twins"));
+    roll_back(&world, "Lookalike", renamed.clone());
+    command(&world, "Lookalike", &renamed, guarded).refuses("DataLossRefused");
+    assert!(app_sees_order(&world, "Lookalike"));
 
-    command(&world, "Twins", &json!({ "P": setting(&json!("none")) }), guarded).shows("deployed");
+    command(&world, "Lookalike", &json!({ "P": setting(&json!("none")) }), guarded).shows("deployed");
 }
 
 /// Returns a stack that exports the name of a table under its own name.
