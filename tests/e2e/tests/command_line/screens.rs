@@ -57,15 +57,15 @@ fn a_deploy_has_one_run_id_and_one_question_and_ends_with_its_result() {
     let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }] });
     let role = json!({ "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } });
     let second = app("once-second", json!({ "New": { "Type": QUEUE }, "Role": role }));
-    let deploy = on_dumb_terminal(&world, &["deploy", text(&second)], &json!([["[y/N]", "y\n"]]));
+    let deploy = on_dumb_terminal(&world, &["deploy", text(&second)], &json!([["[y/N] ", "y\n"]]));
     assert!(world.queue_lives(&queue) && world.queues("Once") == 1, "{}", deploy.1);
 
     // A rollback has notices, and its plan has shown them.
-    let rollback = on_dumb_terminal(&world, &["rollback", "Once"], &json!([["[y/N]", "y\n"]]));
+    let rollback = on_dumb_terminal(&world, &["rollback", "Once"], &json!([["[y/N] ", "y\n"]]));
     assert_eq!(rollback.1.matches("this undoes the run").count(), 1, "{}", rollback.1);
 
     // The same answer may choose the plan without the move, whose losses stand above the question.
-    let recreate = on_dumb_terminal(&world, &["deploy", text(&second)], &json!([["[y/N]", "r\n"]]));
+    let recreate = on_dumb_terminal(&world, &["deploy", text(&second)], &json!([["[y/N] ", "r\n"]]));
     let (above, _) = recreate.1.split_once("[y/N]").unwrap();
     assert!(above.contains("  - Old  AWS::SQS::Queue\n      ! its data is lost"), "{}", recreate.1);
     assert!(!world.queue_lives(&queue) && world.queues("Once") == 1, "{}", recreate.1);
