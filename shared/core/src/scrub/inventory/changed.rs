@@ -91,7 +91,9 @@ fn mark_known_documents_of_runs(objects: &mut [StoredObject], clean: &BTreeMap<R
     // Only the document of the installation's own region has `runs_until`, and the maximum finds it there.
     let examined_until = clean.values().map(|in_region| in_region.runs_until).max().unwrap_or_default();
     for object in objects.iter_mut().filter(|object| object.version.is_none()) {
-        object.known = object.modified < examined_until;
+        // S3 tells the time in whole seconds. A document from the second in which the scrub began may be newer than
+        // its listing.
+        object.known = object.modified.as_secs() < examined_until.as_secs();
     }
 }
 

@@ -34,7 +34,7 @@ pub struct StoredObject {
     pub etag: String,
     /// The size in bytes.
     pub size: u64,
-    /// The time of the write.
+    /// The time of the write, rounded down to whole seconds.
     pub modified: Timestamp,
     /// Whether this is what a read of the object returns.
     pub current: bool,
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(unchanged, 0);
 
         // All were clean.
-        let mut clean = CleanStacks { runs_until: Timestamp::from_millis(6), ..CleanStacks::default() };
+        let mut clean = CleanStacks { runs_until: Timestamp::from_secs(1), ..CleanStacks::default() };
         for unit in &units {
             if let Owner::Stack(key) = &unit.owner {
                 let stack = CleanStack::new(&unit.objects, vec![secret.clone()]);
@@ -264,6 +264,23 @@ mod tests {
         // A secret has a new value, which may stand anywhere.
         let (units, _) = inventory(&["w1"]).into_changed_units(&all, &clean, |_| true);
         assert_eq!(owners(&units), ["Api (eu-west-1) 2", "Web (eu-west-1) 2"]);
+    }
+
+    #[test]
+    fn a_document_from_the_second_in_which_the_last_scrub_began_is_examined() {
+        let mut inventory = Inventory::default();
+        for (run, second) in [("before", 6), ("meanwhile", 7), ("after", 8)] {
+            let result = object(&format!("runs/{run}/result.json"), "", Timestamp::from_secs(second));
+            let plan = object(&format!("runs/{run}/Api/eu-west-1/plan.json"), "", Timestamp::EPOCH);
+            inventory.add(result, "cdkd", &region());
+            inventory.add(plan, "cdkd", &region());
+        }
+        let clean = CleanStacks { runs_until: Timestamp::from_millis(7_200), ..CleanStacks::default() };
+
+        let (units, _) =
+            inventory.into_changed_units(&Selection::default(), &[(region(), clean)].into(), |_| false);
+
+        assert_eq!(owners(&units), ["Api (eu-west-1) 3", "run after of 1", "run meanwhile of 1"]);
     }
 
     #[test]
