@@ -99,6 +99,26 @@ fn token_at(text: &str, start: usize) -> Option<DynamicReference<'_>> {
     Some(DynamicReference { range: start..end, text: whole, service: service.parse().ok()?, reference })
 }
 
+/// Returns the dynamic reference with which a string ends.
+pub(crate) fn at_end(text: &str) -> Option<DynamicReference<'_>> {
+    // A reference has no brace between its `{{` and its `}}`.
+    let second_brace = text.strip_suffix(TAIL)?.rfind(['{', '}'])?;
+    token_at(text, second_brace.checked_sub(1)?)
+}
+
+/// Returns the position of the dynamic reference that a string begins and does not end, as in
+/// `pw={{resolve:secretsmanager:app/`.
+pub(crate) fn start_of_unfinished(text: &str) -> Option<usize> {
+    let start = text.rfind(HEAD)?;
+    let begun = text.get(start..)?;
+    (service_of_first_head(begun).is_some() && !begun.contains('}')).then_some(start)
+}
+
+/// Whether a string has a dynamic reference inside another, as in `{{resolve:secretsmanager:{{resolve:ssm:/name}}}}`.
+pub(crate) fn has_nested(text: &str) -> bool {
+    find_all(text).iter().any(|token| text.get(..token.range.start).and_then(start_of_unfinished).is_some())
+}
+
 /// Splits a string of a record into pieces. Every dynamic reference in it is a secret, also one to `ssm`,
 /// because references to ordinary values were replaced by these values before the string was stored.
 pub fn stored_pieces(text: &str) -> Text {

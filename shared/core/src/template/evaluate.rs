@@ -39,8 +39,7 @@ pub fn properties(logical_id: &LogicalId, resource: &Resource, scope: &Scope<'_>
 pub(super) fn eval(expression: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
     match expression {
         Value::Null | Value::Bool(_) | Value::Number(_) => Ok(Node::literal(expression)),
-        // `pieces` splits the string into plain text and dynamic references.
-        Value::String(text) => Ok(Node::Text(replace_ssm_references(dynamic_reference::pieces(text), scope))),
+        Value::String(text) => Ok(Node::Text(eval_string(text, scope))),
         Value::Array(items) => Ok(Node::List(eval_list(items, scope, at)?)),
         Value::Object(map) => match intrinsic::call(map) {
             None => eval_map(map, scope, at),
@@ -53,15 +52,27 @@ pub(super) fn eval(expression: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Resu
     }
 }
 
+/// Splits a string of the template into plain text and dynamic references.
+fn eval_string(text: &str, scope: &Scope<'_>) -> Text {
+    // Most strings have no dynamic reference, and this spares them the builder.
+    if dynamic_reference::service_of_first_head(text).is_none() {
+        return Text::plain(text);
+    }
+
+    let mut builder = TextBuilder::new(scope.lookups);
+    builder.push_template_text(text);
+    builder.finish()
+}
+
 /// Evaluates a call of the intrinsic function `name`.
 fn eval_call(name: &str, argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
     let Some(function) = intrinsic::find(name) else { return Err(intrinsic::unsupported(name, at)) };
     match &function.evaluate {
         Evaluate::Value(compute_value) => compute_value(argument, scope, at),
         Evaluate::Text(write_text) => {
-            let mut builder = TextBuilder::default();
+            let mut builder = TextBuilder::new(scope.lookups);
             write_text(argument, scope, at, &mut builder)?;
-            Ok(Node::Text(replace_ssm_references(builder.finish(), scope)))
+            Ok(Node::Text(builder.finish()))
         }
         Evaluate::Condition(_) => Err(intrinsic::only_in_conditions(name, at)),
     }
@@ -118,12 +129,6 @@ fn eval_map(map: &Map<String, Value>, scope: &Scope<'_>, at: &Path<'_>) -> Resul
     Ok(Node::Map(nodes_by_key))
 }
 
-/// Replaces the dynamic references to `ssm` whose values were looked up. The others stay unknown, and `scope.lookups`
-/// remembers them, so that the caller can look them up and evaluate again.
-fn replace_ssm_references(text: Text, scope: &Scope<'_>) -> Text {
-    text.replace_ssm_references(&|token| scope.lookups.ssm_reference(token))
-}
-
 /// Appends `prefix` and the value of an expression, which must be a string. If the value is `AWS::NoValue`,
 /// this appends nothing and returns false. `prefix` is the delimiter of an `Fn::Join`, or empty.
 ///
@@ -134,7 +139,7 @@ pub(super) fn append_text(
     scope: &Scope<'_>,
     at: &Path<'_>,
     prefix: &str,
-    builder: &mut TextBuilder,
+    builder: &mut TextBuilder<'_>,
 ) -> Result<bool> {
     if let Value::String(text) = expression {
         builder.push_template_text(prefix);

@@ -64,12 +64,12 @@ impl Reason {
             return None;
         }
 
-        let message = "the name in a dynamic reference contains a secret, such as an attribute of a custom resource \
-                       that cdkd keeps in Secrets Manager";
+        let message = "the name in a dynamic reference contains a secret, such as the value of a `SecureString`, or \
+                       an attribute of a custom resource that cdkd keeps in Secrets Manager";
         Some(Error::new(Code::IntrinsicResolutionRefusalError, message).hint(
-            "let the custom resource return the complete ARN of the secret in a new attribute, such as `SecretArn`, or \
-             the name of a parameter without `NoEcho`. Use that attribute. So that the resource answers again, \
-             change one of its properties too",
+            "keep the name in an SSM parameter of the type `String`. If it comes from a custom resource, let that \
+             return the complete ARN of the secret in a new attribute, such as `SecretArn`, or the name of a parameter \
+             without `NoEcho`. Use that attribute. So that the resource answers again, change one of its properties too",
         ))
     }
 }

@@ -120,6 +120,59 @@ fn s3_references_become_live_and_rest_as_they_are() {
 }
 
 #[test]
+fn an_ssm_reference_can_give_another_reference_its_name() {
+    let world = world();
+    let api = world.aws.api();
+    let plains = ["plain-of-inner-first", "plain-of-inner-second"];
+    secret(api, "inner/first", &json!({"pw": plains[0]}).to_string());
+    secret(api, "inner/second", &json!({"pw": plains[1]}).to_string());
+    parameter(api, "/inner/hidden", "SecureString", "inner/first");
+
+    // The other stack of the app creates the parameter with the name.
+    let app = |name: &str, value: &Value| {
+        let pointer = Stack::with("InnerName", &json!({"Name": shown("/inner/name", &json!(name))}));
+        App::from([Stack::with("InnerUser", &json!({"Used": shown("/inner/used", value)})), pointer])
+    };
+    let from_cdk =
+        |inner: &str| json!({"Fn::Join": ["", ["{{resolve:secretsmanager:", inner, ":SecretString:pw::}}"]]});
+    let nested = from_cdk("{{resolve:ssm:/inner/name}}");
+
+    world.deploy(app("inner/first", &nested));
+    assert_eq!(given(api, "/inner/used"), plains[0]);
+    assert_eq!(
+        world.deploy(app("inner/first", &nested)).outcomes(),
+        ["InnerName unchanged", "InnerUser unchanged"]
+    );
+
+    // A rollback restores the value of the earlier name.
+    world.fail("AWS::SSM::Parameter", "UPDATE", "/inner/used");
+    world.try_deploy(app("inner/second", &nested)).refused("ProvisioningFailed");
+    assert_eq!(given(api, "/inner/used"), plains[0]);
+    world.deploy(app("inner/second", &nested));
+    assert_eq!(given(api, "/inner/used"), plains[1]);
+
+    // A secret cannot be the name, because the record would have it.
+    for inner in ["{{resolve:ssm:/inner/hidden}}", "{{resolve:ssm-secure:/inner/hidden}}"] {
+        let cause = world
+            .try_deploy(app("inner/second", &from_cdk(inner)))
+            .refused("IntrinsicResolutionRefusalError");
+        assert!(cause["hint"].as_str().unwrap().contains("of the type `String`"), "{cause}");
+        assert_eq!(given(api, "/inner/used"), plains[1]);
+    }
+
+    // Releases before 0.3.0 have sent and recorded the text of the outer reference. The next deploy replaces it.
+    let outer = "{{resolve:secretsmanager:inner/second:SecretString:pw::}}";
+    let (start, rest) = outer.split_at(4);
+    let as_text = json!({"Fn::Join": ["", {"Fn::Split": ["|", format!("{start}|{rest}")]}]});
+    let earlier = |value: &Value| Stack::with("InnerOld", &json!({"Used": shown("/inner/old", value)}));
+    world.deploy(earlier(&as_text));
+    assert_eq!(given(api, "/inner/old"), outer);
+    world.deploy(earlier(&nested));
+    assert_eq!(given(api, "/inner/old"), plains[1]);
+    nowhere(&world, &plains);
+}
+
+#[test]
 fn what_is_missing_is_told_and_rolled_back() {
     let world = world();
     let api = world.aws.api();

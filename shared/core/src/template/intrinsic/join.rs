@@ -31,7 +31,7 @@ fn arguments<'v>(argument: &'v Value, at: &Path<'_>) -> Result<(&'v str, &'v Val
     if values.is_array() || is_call { Ok((delimiter, values)) } else { Err(FUNCTION.malformed(argument, at)) }
 }
 
-fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder) -> Result<()> {
+fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder<'_>) -> Result<()> {
     let (delimiter, values) = arguments(argument, at)?;
     let at = &at.index(1);
 

@@ -54,7 +54,7 @@ pub(super) enum Evaluate {
     Value(fn(&Value, &Scope<'_>, &Path<'_>) -> Result<Node>),
     /// The function returns a string, which it builds from parts, because a dynamic reference may extend over
     /// several parts.
-    Text(fn(&Value, &Scope<'_>, &Path<'_>, &mut TextBuilder) -> Result<()>),
+    Text(fn(&Value, &Scope<'_>, &Path<'_>, &mut TextBuilder<'_>) -> Result<()>),
     /// The function is allowed only in the section `Conditions`.
     Condition(fn(&Value, &mut ConditionEvaluator<'_>, &Path<'_>) -> Result<bool>),
 }

@@ -39,7 +39,7 @@ fn text_and_variables<'v>(
     }
 }
 
-fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder) -> Result<()> {
+fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder<'_>) -> Result<()> {
     let (text, variables) = text_and_variables(argument, at)?;
     for part in parts(text) {
         match part {
@@ -63,7 +63,12 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut Te
 }
 
 /// Appends the value of `${Name}` or `${Name.Attribute}`, where `Name` is a parameter or a resource.
-fn append_reference(name: &str, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder) -> Result<()> {
+fn append_reference(
+    name: &str,
+    scope: &Scope<'_>,
+    at: &Path<'_>,
+    builder: &mut TextBuilder<'_>,
+) -> Result<()> {
     check_name(name, at)?;
     let node = match split_attribute(name) {
         Some((logical_id, attribute)) => get_att::attribute(logical_id, attribute, scope, at)?,

@@ -24,6 +24,8 @@ use self::no_echo::{SecretRule, refuse_plaintext};
 use super::parameters::{Parameter, ParameterType};
 use crate::address::StackPath;
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::json::strings;
+use crate::secrets::dynamic_reference;
 use crate::template::Template;
 use crate::value::{Node, Piece};
 
@@ -225,8 +227,21 @@ pub(crate) fn choose_value(
 
     let node = parse_value(name, parameter, written)?;
     refuse_plaintext(name, parameter, &node, SecretRule::OnlyReferences, "value")?;
+    refuse_nested_reference(name, written)?;
     check_constraints(name, parameter, &node)?;
     Ok((origin, node))
+}
+
+/// Refuses a value with a dynamic reference inside another. Only the template can write that, so AWS would get the
+/// text of the outer reference.
+fn refuse_nested_reference(name: &str, written: &Value) -> Result<()> {
+    if !strings(written).any(dynamic_reference::has_nested) {
+        return Ok(());
+    }
+
+    let message = format!("parameter `{name}` has a dynamic reference inside another");
+    Err(Error::new(Code::InvalidParameter, message)
+        .hint("write the name itself in the place of the inner reference, or move the outer reference into the template"))
 }
 
 /// Checks a value, or each element of a list, against the constraints of the declaration.

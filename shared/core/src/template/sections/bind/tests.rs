@@ -1,5 +1,4 @@
 use super::*;
-use crate::secrets::dynamic_reference;
 use crate::template::testing::template;
 use crate::value::Reason;
 
@@ -71,6 +70,16 @@ fn t9_values_by_type() {
         (json!({"Type": "List<Number>"}), json!("1,x"), Err("parameter `P` must be a number")),
         (json!({"Type": "String"}), json!(["a"]), Err("parameter `P` must be a string, not a list")),
         (json!({"Type": "String"}), json!(null), Err("parameter `P` must be a string, not null")),
+        (
+            json!({"Type": "String"}),
+            json!("{{resolve:secretsmanager:{{resolve:ssm:/name}}}}"),
+            Err("parameter `P` has a dynamic reference inside another"),
+        ),
+        (
+            json!({"Type": "String"}),
+            json!("{{resolve:secretsmanager:a}}:{{resolve:secretsmanager:b}}"),
+            Ok(json!("{{resolve:secretsmanager:a}}:{{resolve:secretsmanager:b}}")),
+        ),
         (
             json!({"Type": "CommaDelimitedList", "AllowedValues": ["a"]}),
             json!("a,b"),
