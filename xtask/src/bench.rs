@@ -325,7 +325,7 @@ fn table(rows: &[Row]) -> String {
     let mut text = String::new();
     for row in rows {
         let not = if row.holds() { "" } else { "NOT " };
-        let bound = row.bound.map(|bound| format!("  {not}< {}", rounded(bound))).unwrap_or_default();
+        let bound = row.bound.map_or_default(|bound| format!("  {not}< {}", rounded(bound)));
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{:56}{:>9.2} {}{bound}", row.name, row.value, row.unit);
     }

@@ -86,7 +86,7 @@ fn up(options: &Up) -> Result<Value, String> {
     let wanted = Installed {
         region: before.map_or_else(|| REGION.to_owned(), |installed| installed.region.clone()),
         package: package.fingerprint().to_owned(),
-        trusted_accounts: before.map(|installed| installed.trusted_accounts.clone()).unwrap_or_default(),
+        trusted_accounts: before.map_or_default(|installed| installed.trusted_accounts.clone()),
     };
     running.shown["region"] = wanted.region.as_str().into();
 

@@ -47,8 +47,8 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         Some(storage) => Some(RegionStorage::inspect(invocation, region, storage).await?),
         None => None,
     };
-    let mut to_delete = region_storage.as_ref().map(RegionStorage::describe_deletes).unwrap_or_default();
-    let kept_storage_sentence = region_storage.as_ref().map(RegionStorage::describe_kept).unwrap_or_default();
+    let mut to_delete = region_storage.as_ref().map_or_default(RegionStorage::describe_deletes);
+    let kept_storage_sentence = region_storage.as_ref().map_or_default(RegionStorage::describe_kept);
     if payload.include_state_bucket {
         to_delete.push(format!("the state bucket {} with all versions", invocation.settings.state_bucket));
     }

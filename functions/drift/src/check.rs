@@ -45,7 +45,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         documents.read_part(&part_name, &batch.digest).await?;
     // An earlier invocation that ran out of time has stored the results of the first stacks.
     let earlier_result = documents.read_own_part::<BatchResult>(&part_name).await?;
-    let mut checked_stacks = earlier_result.map(|result| result.checked).unwrap_or_default();
+    let mut checked_stacks = earlier_result.map_or_default(|result| result.checked);
     let rates = CallRates::with_limit(reads_per_second);
     let secret_values = SecretValues::new(invocation);
     let first_unchecked = checked_stacks.len();

@@ -47,8 +47,8 @@ async fn results_of_batch(invocation: &Invocation, run: &Run, batch: usize) -> R
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let mut checked =
-        documents.read_own_part::<BatchResult>(&part).await?.map(|result| result.checked).unwrap_or_default();
-    let stacks = documents.read_own_part::<Batch>(&part).await?.map(|batch| batch.stacks).unwrap_or_default();
+        documents.read_own_part::<BatchResult>(&part).await?.map_or_default(|result| result.checked);
+    let stacks = documents.read_own_part::<Batch>(&part).await?.map_or_default(|batch| batch.stacks);
     // The results are in the order of the batch and have no gaps, so the stacks after them are the unchecked ones.
     let unchecked = stacks.into_iter().skip(checked.len()).map(|key| {
         let error = Error::new(Code::InternalError, "the Lambda function that checked this stack failed")

@@ -90,7 +90,7 @@ impl<'a> PublishedIndex<'a> {
             &object_key,
             earlier_read,
             async |body| {
-                let stored = body.map(PublishedAssets::parse).unwrap_or_default();
+                let stored = body.map_or_default(PublishedAssets::parse);
                 let mut merged = stored.clone();
                 merged.extend(entries);
                 // `None` leaves the document as it is.

@@ -51,5 +51,5 @@ async fn deployed_paths(
 
     let revisions = invocation.state.revisions(key);
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
-    Ok(Some(revision.map(|revision| revision.construct_paths()).unwrap_or_default()))
+    Ok(Some(revision.map_or_default(|revision| revision.construct_paths())))
 }

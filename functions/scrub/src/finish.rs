@@ -76,8 +76,8 @@ async fn read_batch_results(invocation: &Invocation, run: &Run, batch: usize) ->
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let result = documents.read_own_part::<BatchResult>(&part).await?;
-    let mut results = result.map(BatchResult::by_position).unwrap_or_default();
-    let units = documents.read_own_part::<Batch>(&part).await?.map(|batch| batch.units).unwrap_or_default();
+    let mut results = result.map_or_default(BatchResult::by_position);
+    let units = documents.read_own_part::<Batch>(&part).await?.map_or_default(|batch| batch.units);
 
     let error = Error::new(Code::InternalError, "the Lambda function that scanned this stack failed")
         .hint("run the scrub again; if that fails too, see the CloudWatch logs of the function `cdkd-scrub`");

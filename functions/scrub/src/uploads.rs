@@ -45,7 +45,7 @@ pub(crate) async fn earlier_warnings(invocation: &Invocation, is_dry_run: bool) 
 
     let mut warnings = Vec::new();
     let mut gone = BTreeSet::new();
-    for address in stored.map(|stored| parse_list(&stored.body)).unwrap_or_default() {
+    for address in stored.map_or_default(|stored| parse_list(&stored.body)) {
         if may_exist(invocation, &address).await {
             warnings.push(warning(&address));
         } else {
@@ -102,14 +102,14 @@ fn list_key(invocation: &Invocation) -> String {
 /// Reads the addresses from `{"formatVersion": 1, "uploads": ["s3://bucket/app.zip"]}`. A damaged list counts as empty.
 fn parse_list(body: &[u8]) -> BTreeSet<String> {
     let mut document: Value = serde_json::from_slice(body).unwrap_or_default();
-    let uploads = document.get_mut("uploads").map(Value::take).unwrap_or_default();
+    let uploads = document.get_mut("uploads").map_or_default(Value::take);
     serde_json::from_value(uploads).unwrap_or_default()
 }
 
 /// Applies a change to the stored list of uploads, and writes the list only if it differs.
 async fn change_list(invocation: &Invocation, change: impl Fn(&mut BTreeSet<String>)) -> Result<()> {
     let changed_body = async |body: Option<&[u8]>| {
-        let before = body.map(parse_list).unwrap_or_default();
+        let before = body.map_or_default(parse_list);
         let mut after = before.clone();
         change(&mut after);
         if after == before {

@@ -95,7 +95,7 @@ async fn check_output_readers(invocation: &Invocation, run: &Run, key: &RecordKe
 /// For each dependent stack, the step `prepare` has listed the resources that have to be updated first (the *users*).
 async fn check_dependent_stacks(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
-    let users_per_stack = prepared.map(|prepared| prepared.for_stack(&plan.key).users).unwrap_or_default();
+    let users_per_stack = prepared.map_or_default(|prepared| prepared.for_stack(&plan.key).users);
     if users_per_stack.is_empty() {
         return Ok(());
     }

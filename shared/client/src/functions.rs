@@ -150,7 +150,7 @@ impl Client {
     pub async fn why_index_queue_is_unread(&self) -> Result<Option<String>> {
         let mappings_path = format!("/2015-03-31/event-source-mappings/?FunctionName={INDEX_FUNCTION}");
         let listed = self.describe_index_function(mappings_path).await?;
-        let mappings = listed["EventSourceMappings"].as_array().map(Vec::as_slice).unwrap_or_default();
+        let mappings = listed["EventSourceMappings"].as_array().map_or_default(Vec::as_slice);
         // `all` is also true for an empty list, which means that the mapping was deleted.
         if mappings.iter().all(is_mapping_disabled) {
             return Ok(Some(match mappings.first().and_then(|mapping| mapping["UUID"].as_str()) {

@@ -69,7 +69,7 @@ pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
         obstacles.len()
     )];
     for obstacle in &obstacles {
-        let hint = obstacle.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+        let hint = obstacle.hint.as_ref().map_or_default(|hint| format!("; {hint}"));
         lines.push(format!("- {}{hint}", obstacle.message));
     }
     Err(Error::new(&first.code, lines.join("\n")).hint("fix all of them, and run the command again"))

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use aws_config::SdkConfig;
+use aws_config::{BehaviorVersion, SdkConfig};
 use aws_runtime::auth::sigv4::{SCHEME_ID, SigV4AuthScheme};
 use aws_runtime::auth::{SigV4OperationSigningConfig, SigningOptions};
 use aws_runtime::retries::classifiers::AwsErrorCodeClassifier;
@@ -34,6 +34,15 @@ use cdkd_core::name::Region;
 use serde_json::Value;
 
 pub use failure::{Failure, chain};
+
+/// Returns the defaults of the SDK with which all requests of cdkd are sent.
+///
+/// Later versions wait at most 50 ms before the second try, and not a second. All tries of a request would then fall
+/// into one short outage. They also reuse a connection after a server error.
+#[expect(deprecated, reason = "the SDK deprecates all versions but its latest")]
+pub fn behavior_version() -> BehaviorVersion {
+    BehaviorVersion::v2026_01_12()
+}
 
 /// A request before it is signed.
 #[derive(Debug)]
@@ -123,6 +132,7 @@ pub async fn send(
 ) -> Result<ServiceResponse, Failure> {
     let detector = LostResponseDetector::default();
     let mut operation = Operation::builder()
+        .behavior_version(behavior_version())
         .service_name("AWS")
         .operation_name("request")
         .endpoint_url(&request.endpoint)

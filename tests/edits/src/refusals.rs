@@ -30,7 +30,7 @@ pub fn remedy(output: &str, commit: &Commit, may_lose_data: bool) -> Result<Reme
 
 /// Returns what the hint of an error suggests between backticks, if it begins with these words.
 fn suggestion(error: &str, start: &str) -> Result<Remedy> {
-    let hint = error.split_once("hint: ").map(|(_, hint)| hint).unwrap_or_default();
+    let hint = error.split_once("hint: ").map_or_default(|(_, hint)| hint);
     if let Some(command) = PrintedCommand::find(hint, start) {
         return Ok(Remedy::Run(command.arguments));
     }

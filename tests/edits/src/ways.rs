@@ -110,7 +110,7 @@ fn run_pipeline(account: &Account, arguments: &[String]) -> Result<Attempt> {
     let page = std::fs::read_to_string(workspace::root().join("docs/guides/pipelines.md"))
         .map_err(|error| error.to_string())?;
     let command = |start: &str| {
-        let example = page.split_once("```yaml\n").map(|(_, example)| example).unwrap_or_default();
+        let example = page.split_once("```yaml\n").map_or_default(|(_, example)| example);
         let found = example.find(start).and_then(|at| example[at..].split([';', '\n']).next());
         found.ok_or_else(|| format!("the first example in docs/guides/pipelines.md has no `{start}`"))
     };

@@ -130,7 +130,7 @@ impl Call {
                     ["TypeName", "Identifier", "RequestToken"].into_iter().filter_map(value).collect();
                 found.join(" ")
             }
-            _ => RESOURCE_FIELDS.iter().copied().find_map(value).map(Cow::into_owned).unwrap_or_default(),
+            _ => RESOURCE_FIELDS.iter().copied().find_map(value).map_or_default(Cow::into_owned),
         }
     }
 }

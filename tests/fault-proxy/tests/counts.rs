@@ -1,7 +1,5 @@
 //! Counts, the log and the control interface.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops here")]
-
 mod common;
 
 use std::io::{BufRead as _, BufReader};

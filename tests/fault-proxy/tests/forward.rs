@@ -1,7 +1,5 @@
 //! Requests and responses are forwarded without changes.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops here")]
-
 mod common;
 
 use std::time::{Duration, Instant};

@@ -1,7 +1,5 @@
 //! Rules that let the emulator kill the caller.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops here")]
-
 mod common;
 
 use cdkd_fault_proxy::{FaultProxy, FaultRule, Outcome};

@@ -1,7 +1,5 @@
 //! The effects of all rules on the caller and on the emulator.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops here")]
-
 mod common;
 
 use std::time::{Duration, Instant};

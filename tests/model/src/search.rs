@@ -295,8 +295,7 @@ impl Model for Scene {
                 let Some(run) = state.workers[at].run.clone() else {
                     let line = &self.lines[at];
                     let next = state.workers[at].next;
-                    let stack =
-                        line.runs[next].first().map(|(key, _)| key.stack.as_str()).unwrap_or_default();
+                    let stack = line.runs[next].first().map_or_default(|(key, _)| key.stack.as_str());
                     let run = Run::new(format!("{stack}-{at}-{next}"), &line.runs[next], &state.world);
                     state.workers[at].next += 1;
                     state.workers[at].run = Some(Print::new(run));

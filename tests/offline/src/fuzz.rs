@@ -165,7 +165,7 @@ fn key() -> Result<RecordKey> {
 
 /// Checks that a document was refused with a message and not because of a defect.
 fn check_refusal(error: &Error) {
-    assert!(!error.message().is_empty());
+    assert_ne!(error.message(), "");
     assert!(error.code() != Code::InternalError, "{error}");
 }
 

@@ -61,7 +61,7 @@ impl OfflineStack {
                     row
                 }
             };
-            row.set_dependencies(needs.get(id).map(Vec::as_slice).unwrap_or_default());
+            row.set_dependencies(needs.get(id).map_or_default(Vec::as_slice));
             row.set_deletion_policy(resource.deletion_policy);
             row.set_update_replace_policy(resource.update_replace_policy);
             record.put_resource(id, row);

@@ -221,7 +221,7 @@ impl<'s> Templates<'s> {
 
     /// Returns the expression for a value in one of the templates. Parameters and outputs pass it on from the other one.
     fn value(&mut self, source: &Source, in_nested: bool) -> Value {
-        let id = source.slot().map(|slot| self.stack.resources[&slot].logical_id(slot)).unwrap_or_default();
+        let id = source.slot().map_or_default(|slot| self.stack.resources[&slot].logical_id(slot));
         let (value, name) = match source {
             Source::Nothing => return json!(NOTHING),
             Source::Word(number) => return json!(format!("w{number}")),

@@ -62,7 +62,7 @@ impl Api {
         }
         // A proxy would send the requests for the emulator to its own machine.
         for name in ["NO_PROXY", "no_proxy"] {
-            let others = std::env::var(name).map(|others| format!(",{others}")).unwrap_or_default();
+            let others = std::env::var(name).map_or_default(|others| format!(",{others}"));
             command.env(name, format!("127.0.0.1{others}"));
         }
         command

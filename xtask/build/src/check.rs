@@ -80,7 +80,7 @@ pub(crate) fn report(outcomes: &[Outcome], wanted: Option<&str>) -> Result<(), S
     for Outcome { name, succeeded, seconds, tests, .. } in outcomes {
         if *tests != Some(0) || !succeeded {
             let word = if *succeeded { "ok" } else { "FAILED" };
-            let tests = tests.map(|count| format!("{count} tests")).unwrap_or_default();
+            let tests = tests.map_or_default(|count| format!("{count} tests"));
             println!("{word:8}{name:48}{tests:>10}{seconds:8.1} s");
         }
     }

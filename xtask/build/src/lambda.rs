@@ -11,7 +11,7 @@ use crate::workspace::{self, Executable};
 const GLIBC: (u32, u32) = (2, 34);
 
 /// The Python packages with the tool, and with the compiler and linker that it uses.
-const TOOLS: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
+const TOOLS: [&str; 2] = ["cargo-zigbuild==0.25.1", "ziglang==0.17.1"];
 
 /// A kind of processor that Lambda has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

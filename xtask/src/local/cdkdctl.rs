@@ -179,8 +179,7 @@ fn install(
 
     for account in &accounts {
         let before = running.installations.get(account);
-        let mut trusted_accounts =
-            before.map(|installed| installed.trusted_accounts.clone()).unwrap_or_default();
+        let mut trusted_accounts = before.map_or_default(|installed| installed.trusted_accounts.clone());
         trusted_accounts.extend(accounts.iter().filter(|other| *other != account).cloned());
         let wanted = Installed {
             region: home.region.clone(),

@@ -118,13 +118,13 @@ impl ImageCopy<'_> {
 
 /// Returns the digests of the manifests that a manifest lists, such as one for each platform.
 fn child_digests(manifest: &Value) -> Vec<&str> {
-    let children = manifest["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let children = manifest["manifests"].as_array().map_or_default(Vec::as_slice);
     children.iter().filter_map(|child| child["digest"].as_str()).collect()
 }
 
 /// Returns the digest and the size of each blob of a manifest, except the blobs that are not stored in the registry.
 fn blob_sizes_by_digest(manifest: &Value) -> BTreeMap<&str, u64> {
-    let layers = manifest["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let layers = manifest["layers"].as_array().map_or_default(Vec::as_slice);
     let mut sizes = BTreeMap::new();
     for blob in std::iter::once(&manifest["config"]).chain(layers) {
         // The base layers of Windows images are not in the registry, but at the given URLs.

@@ -131,7 +131,7 @@ impl<'a> Images<'a> {
                 let (_, account) = region_and_account(self.publishing.invocation, image);
                 self.builds.build(image, &account, build).await?;
                 let manifests = registry.manifests(&image.name.repository, &[&image.name.tag]).await?;
-                Ok(manifests.get(&image.name.tag).map(|manifest| manifest.digest.clone()).unwrap_or_default())
+                Ok(manifests.get(&image.name.tag).map_or_default(|manifest| manifest.digest.clone()))
             }
 
             // `read-assembly` has refused any image that an executable would have to produce.

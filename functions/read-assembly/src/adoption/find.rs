@@ -73,7 +73,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundSta
         return Ok(FoundStack::ToAdopt(Box::new(stack)));
     };
 
-    let recorded_stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
+    let recorded_stack_id = record.deploy().map_or_default(|deploy| deploy.stack_id);
     let id_in_cloudformation = invocation.cloudformation.stack_id(region, name).await?;
     let has_resources =
         id_in_cloudformation.is_some() && invocation.cloudformation.has_resources(region, name).await?;

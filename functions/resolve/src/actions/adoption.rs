@@ -49,7 +49,7 @@ pub(crate) async fn survey(
         futures::try_join!(reader.config(run), reader.adoption_survey_so_far(run))?;
     // The *readings* are what earlier invocations have read of the resources from AWS. Only they are kept, and each
     // invocation finds the obstacles and warnings anew from them.
-    let readings = earlier_survey.map(|earlier_survey| earlier_survey.readings).unwrap_or_default();
+    let readings = earlier_survey.map_or_default(|earlier_survey| earlier_survey.readings);
     let mut survey = Survey { execution: run.execution.clone(), readings, ..Survey::default() };
 
     // No read goes on into the last quarter of the time, so that the survey can still be written.

@@ -50,7 +50,7 @@ impl Findings {
             plans.iter().zip(&shown).map(|(plan, view)| summarize(plan, view)).collect();
 
         let notices = [&config.notices[..], &plan_notices].concat();
-        let destroy_warnings = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
+        let destroy_warnings = destroy.as_ref().map_or_default(DestroyOutlook::warnings);
         let mut warnings: Vec<String> =
             config.warnings.iter().chain(&destroy_warnings).chain(&run_warnings).cloned().collect();
         for plan in &plans {

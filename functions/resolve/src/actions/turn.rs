@@ -44,8 +44,8 @@ pub(crate) async fn deploy(
     let prepared = prepared.as_deref();
     // A *dropped* export is one that a stack of the run removes, so that another stack may take its name. For example,
     // the export `VpcId` moves from `Old` to `New`.
-    let mut dropped_exports = prepared.map(Prepared::dropped).unwrap_or_default();
-    let mut prepared_stack = prepared.map(|prepared| prepared.for_stack(&stack.key())).unwrap_or_default();
+    let mut dropped_exports = prepared.map_or_default(Prepared::dropped);
+    let mut prepared_stack = prepared.map_or_default(|prepared| prepared.for_stack(&stack.key()));
     let mut deployment = Box::pin(plan_alone(
         reader,
         run,

@@ -133,7 +133,7 @@ pub(crate) async fn write_result(
     result: &RunResult,
 ) -> Result<()> {
     let documents = invocation.runs.documents(run);
-    let levels = config.map(|config| config.levels.as_slice()).unwrap_or_default();
+    let levels = config.map_or_default(|config| config.levels.as_slice());
     let write_timeline = async {
         if result.timeline.is_none() {
             return Ok(());

@@ -59,7 +59,7 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
 
     // A run that was refused early has no configuration, and one that destroys has no `notificationArns`.
     let config = config_if_readable(invocation, &run).await?;
-    let stacks = config.as_ref().map(|config| config.stacks()).unwrap_or_default();
+    let stacks = config.as_ref().map_or_default(|config| config.stacks());
     let Some(notice) = Notice::for_run(&run, &ended, &stacks) else { return Ok(Notified { notified: 0 }) };
 
     let mut topics: BTreeSet<String> = invocation.settings.notice_topic.iter().cloned().collect();

@@ -85,7 +85,7 @@ async fn find_stack(
     match Vec::from_iter(regions).as_slice() {
         [region] => Ok(RecordKey::new(name.clone(), region.clone())),
         [] => {
-            let place = asked_region.map(|region| format!(" in {region}")).unwrap_or_default();
+            let place = asked_region.map_or_default(|region| format!(" in {region}"));
             let message =
                 format!("there is no state to restore, because cdkd knows no stack `{name}`{place}");
             Err(Error::new(Code::StackNotFound, message).hint(format!(

@@ -191,7 +191,7 @@ async fn sweep_run(
         return Ok(0);
     }
 
-    let mut stacks = config.as_deref().map(RunConfig::stacks).unwrap_or_default();
+    let mut stacks = config.as_deref().map_or_default(RunConfig::stacks);
     let unlisted: Vec<RecordKey> =
         locked_stacks.iter().filter(|key| !stacks.contains(key)).cloned().collect();
     stacks.extend(unlisted);

@@ -149,7 +149,7 @@ impl GarbageStore {
         let bucket = &self.settings.state_bucket;
         let cache_key = documents::CACHE_KEY;
         let stored_cache = self.aws.store.get(bucket, cache_key).await?;
-        let mut cache = stored_cache.map(|object| HashesByDocument::parse(&object.body)).unwrap_or_default();
+        let mut cache = stored_cache.map_or_default(|object| HashesByDocument::parse(&object.body));
 
         let mut document_keys = BTreeSet::new();
         let mut to_read = Vec::new();

@@ -200,12 +200,12 @@ fn failure_message(build: &Value) -> Option<&str> {
 fn value_of_variable(build: &Value, name: &str) -> String {
     let variables = items(&build["environment"]["environmentVariables"]);
     let found = variables.iter().find(|variable| variable["name"] == name);
-    found.map(|variable| text_or_empty(&variable["value"])).unwrap_or_default()
+    found.map_or_default(|variable| text_or_empty(&variable["value"]))
 }
 
 /// Returns the items of a JSON array, and none for any other value.
 fn items(array: &Value) -> &[Value] {
-    array.as_array().map(Vec::as_slice).unwrap_or_default()
+    array.as_array().map_or_default(Vec::as_slice)
 }
 
 fn text_or_empty(value: &Value) -> String {

@@ -49,7 +49,6 @@ pub(crate) mod tests {
     use std::collections::VecDeque;
     use std::sync::{Arc, Mutex};
 
-    use aws_config::BehaviorVersion;
     use aws_config::timeout::TimeoutConfig;
     use aws_sdk_sts::config::{AsyncSleep, Credentials, SharedAsyncSleep, SharedCredentialsProvider, Sleep};
     use aws_smithy_runtime_api::client::http::{
@@ -105,7 +104,7 @@ pub(crate) mod tests {
         let script = Script { replies: Arc::new(Mutex::new(replies.collect())), asked: Arc::default() };
         let connector = SharedHttpConnector::new(script.clone());
         let config = SdkConfig::builder()
-            .behavior_version(BehaviorVersion::v2026_01_12())
+            .behavior_version(cdkd_http::behavior_version())
             .region(aws_config::Region::new("eu-west-1"))
             .credentials_provider(SharedCredentialsProvider::new(Credentials::new(
                 "AKID", "secret", None, None, "test",
@@ -137,7 +136,7 @@ pub(crate) mod tests {
                 .call::<serde_json::Value>("GetParameter", &input)
                 .await
                 .err();
-            assert_eq!(failure.map(|failure| failure.code).unwrap_or_default(), code);
+            assert_eq!(failure.map_or_default(|failure| failure.code), code);
             let asked = script.asked.lock().unwrap();
             assert_eq!(asked.len(), calls, "{code}");
             assert_eq!(asked[0][0], "https://ssm.us-west-2.amazonaws.com/");

@@ -11,10 +11,10 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use aws_config::SdkConfig;
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
 use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
-use aws_config::{BehaviorVersion, SdkConfig};
 use aws_sdk_s3::config::SharedCredentialsProvider;
 use aws_smithy_async::rt::sleep::TokioSleep;
 use aws_smithy_http_client::Builder;
@@ -189,7 +189,7 @@ pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
         .with_reconnect_mode(ReconnectMode::ReconnectOnTransientError);
 
     let mut config = SdkConfig::builder()
-        .behavior_version(BehaviorVersion::v2026_01_12())
+        .behavior_version(cdkd_http::behavior_version())
         .http_client(http)
         .sleep_impl(TokioSleep::new())
         .region(aws_config::Region::new(settings.region.to_string()))

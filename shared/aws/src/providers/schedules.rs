@@ -126,7 +126,7 @@ fn scheduler_endpoint(config: &SdkConfig) -> String {
     if let Some(configured_endpoint) = config.endpoint_url() {
         return configured_endpoint.to_owned();
     }
-    let region = config.region().map(ToString::to_string).unwrap_or_default();
+    let region = config.region().map_or_default(ToString::to_string);
     let url_suffix = region.parse::<Region>().map_or("amazonaws.com", |region| region.partition().url_suffix);
     format!("https://scheduler.{region}.{url_suffix}")
 }

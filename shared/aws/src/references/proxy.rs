@@ -195,7 +195,7 @@ impl ProxyStack<'_> {
         existing_stack: Option<&IdleProxy>,
         wanted_content: &Proxy,
     ) -> Result<RequestOutcome> {
-        let unadopted = existing_stack.map(|proxy| proxy.unadopted.clone()).unwrap_or_default();
+        let unadopted = existing_stack.map_or_default(|proxy| proxy.unadopted.clone());
         let would_be_empty = wanted_content.is_empty() && unadopted.is_empty();
 
         let request_result = match existing_stack {

@@ -47,7 +47,7 @@ impl RunDocuments<'_> {
             Some(signal) if signal.succeeded => ProducerStatus::Succeeded,
             Some(_) => ProducerStatus::Failed,
             None => {
-                let values = offered.map(|offered| offered.values).unwrap_or_default();
+                let values = offered.map_or_default(|offered| offered.values);
                 ProducerStatus::Pending(Box::new(values))
             }
         })

@@ -101,10 +101,7 @@ impl<'a> Revisions<'a> {
     /// read. So if the revision cannot be read, this returns an empty map instead of an error.
     pub async fn construct_paths(self, source: &'a RevisionSource) -> BTreeMap<ResourceAddress, String> {
         let nothing_read_ahead = Fetched::new();
-        self.read(source, nothing_read_ahead)
-            .await
-            .map(|revision| revision.construct_paths())
-            .unwrap_or_default()
+        self.read(source, nothing_read_ahead).await.map_or_default(|revision| revision.construct_paths())
     }
 
     /// Reads objects of the state bucket. Missing ones are left out.

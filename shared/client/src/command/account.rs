@@ -98,9 +98,9 @@ pub fn warn_of_profiles(config: &Config, terminal: &Terminal) {
 pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
     warn_of_profiles(config, terminal);
     if !config.quiet {
-        let profile = config.profile.as_ref().map(|name| format!(", profile {name}")).unwrap_or_default();
+        let profile = config.profile.as_ref().map_or_default(|name| format!(", profile {name}"));
         let other_region = config.region.as_ref().filter(|region| *region != client.region.as_str());
-        let stack_region = other_region.map(|region| format!(", stacks in {region}")).unwrap_or_default();
+        let stack_region = other_region.map_or_default(|region| format!(", stacks in {region}"));
         terminal.announce(&format!(
             "account {}, region {}{profile}{stack_region}",
             client.account, client.region

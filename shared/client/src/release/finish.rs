@@ -131,7 +131,7 @@ impl ReleasedStack<'_> {
         sent.map_err(|failure| Error::from_failure(failure, &format!("give {self} its template")))?;
 
         let found = self.wait_until_idle().await?;
-        let final_status = found.as_ref().map(status).unwrap_or_default();
+        let final_status = found.as_ref().map_or_default(status);
         self.restore_repository_statements(template).await?;
         self.delete_policy_copies(template).await?;
         if final_status == "UPDATE_COMPLETE" {

@@ -97,14 +97,14 @@ impl Client {
     /// - That stack has a resource that the record no longer lists, such as a database that has moved to another stack
     ///   of the app. The function then fails.
     async fn reconcile_unadopted_resources(&self, region: &Region, record: &mut Record) -> Result<()> {
-        let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
+        let stack_id = record.deploy().map_or_default(|deploy| deploy.stack_id);
         let Some(name) = name_in_stack_id(&stack_id) else { return Ok(()) };
         let stack = self.released_stack(region, name);
         // A stack in `REVIEW_IN_PROGRESS` has only a change set that nobody has executed, so it counts as missing.
         let exists =
             stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
         let template = if exists { stack.template().await? } else { None };
-        let unadopted = template.as_ref().map(UnadoptedResources::from_template).unwrap_or_default();
+        let unadopted = template.as_ref().map_or_default(UnadoptedResources::from_template);
         unadopted.clear_stale_addresses(name, record);
         Ok(unadopted.check_release(name, record)?)
     }

@@ -15,7 +15,7 @@ use aws_config::meta::region::RegionProviderChain;
 use aws_config::profile::{Profile, ProfileFileCredentialsProvider, ProfileSet};
 use aws_config::provider_config::ProviderConfig;
 use aws_config::retry::{RetryConfig, RetryMode};
-use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_config::{Region, SdkConfig};
 use aws_credential_types::credential_fn::provide_credentials_fn;
 use aws_credential_types::provider::SharedCredentialsProvider;
 use aws_credential_types::provider::error::CredentialsError;
@@ -107,7 +107,7 @@ async fn load(name: &str, choice: ProfileChoice) -> SdkConfig {
     // Everything but the credentials comes first: TLS, timeouts, retries and the region.
     let tls = tls_settings(profiles.get_profile(name));
     let http = http_client(tls.clone().unwrap_or_default());
-    let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
+    let mut loader = aws_config::defaults(cdkd_http::behavior_version())
         .http_client(http.clone())
         .timeout_config(crate::session::time_limits::ordinary())
         .identity_cache(IdentityCache::lazy().load_timeout(MAX_SIGN_IN_TIME).build())
@@ -119,7 +119,7 @@ async fn load(name: &str, choice: ProfileChoice) -> SdkConfig {
 
     let provider_config = ProviderConfig::without_region()
         .with_http_client(http)
-        .with_behavior_version(Some(BehaviorVersion::v2026_01_12()));
+        .with_behavior_version(Some(cdkd_http::behavior_version()));
     let mut regions = RegionProviderChain::first_try(chosen_region(&profiles, name));
     if !is_explicit {
         regions = regions.or_else(ImdsRegionProvider::builder().configure(&provider_config).build());

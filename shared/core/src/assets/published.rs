@@ -125,7 +125,7 @@ fn stored_hashes(body: &[u8]) -> Option<Vec<u8>> {
 /// Hashes the `ETag` or digest that AWS reports together with what cdkd knows about the asset. So the hash changes if
 /// somebody overwrites the object, and also if the asset to publish is a different one.
 fn content_hash(etag_or_digest: &str, asset: &AssetToPublish) -> Hash {
-    let as_text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
+    let as_text = |number: Option<u64>| number.map_or_default(|number| number.to_string());
     let size = as_text(asset.size);
     let crc32 = as_text(asset.crc32.map(u64::from));
     hash(&[

@@ -292,7 +292,7 @@ pub(super) fn read_configuration(calls: &mut Calls<'_>, name: &str) -> OrStop<Va
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
     let input = json!({ "FunctionName": name });
     let found = calls.try_call(Lambda.idempotent("GetFunction"), input, &["Throttling"])?;
-    Ok(found.map(|function| function["Configuration"].clone()).unwrap_or_default())
+    Ok(found.map_or_default(|function| function["Configuration"].clone()))
 }
 
 /// Returns the log group of a resource, if it is a function.

@@ -57,7 +57,7 @@ impl Error {
 
     /// Stores the single errors, and derives the message and `details.errors` from them.
     pub(super) fn set_combined(&mut self, combined: Vec<Error>) {
-        let first = combined.first().map(Self::message_with_location).unwrap_or_default();
+        let first = combined.first().map_or_default(Self::message_with_location);
         self.0.message = format!("{first} (and {} more)", combined.len().saturating_sub(1));
         self.0.details.insert("errors".into(), combined.iter().map(Self::cause).collect());
         self.0.combined = combined;

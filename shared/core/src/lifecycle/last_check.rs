@@ -58,7 +58,7 @@ fn writes_placeholder_to_temporary_stack(body: &Node) -> bool {
     // The template that imports the resource may be written to AWS, even for a delete. It has the recorded properties
     // (`Before`), in which a secret is only the text of its reference. `lift` parses these references, and
     // `fits_template` says whether CloudFormation would resolve them to the right values.
-    let imported = body.pointer("/Before").map(Node::preview).unwrap_or_default();
+    let imported = body.pointer("/Before").map_or_default(Node::preview);
     if !fits_template(&lift(&imported, None)) {
         return true;
     }

@@ -54,7 +54,7 @@ impl Engine<'_> {
 
     /// Reads the masked attributes of a resource from AWS again, where that is possible, and records them.
     pub(super) async fn repair_attributes_from_aws(&self, address: &ResourceAddress) -> Result<()> {
-        let names = self.record().view(address).map(readable_masked_attributes).unwrap_or_default();
+        let names = self.record().view(address).map_or_default(readable_masked_attributes);
         if names.is_empty() {
             return Ok(());
         }

@@ -149,7 +149,7 @@ fn with_deployed_values(evaluated: &Node, deployed: Option<&Node>) -> Node {
             Node::Map(merged.collect())
         }
         Node::List(list) => {
-            let deployed_list = deployed.map(items).unwrap_or_default();
+            let deployed_list = deployed.map_or_default(items);
             Node::List(list_with_deployed_values(list, deployed_list))
         }
         _ if evaluated.unknown().is_none() => evaluated.clone(),

@@ -88,7 +88,7 @@ pub async fn diagnose(
         _ => None,
     };
     // The secrets are masked before the text is cut, because a secret may span lines and would then not be recognized.
-    text.map(|text| last_lines(&sources.redacted(&text))).unwrap_or_default()
+    text.map_or_default(|text| last_lines(&sources.redacted(&text)))
 }
 
 /// Masks sensitive values, and returns the last lines of the text, shortened.

@@ -39,7 +39,7 @@ pub fn on_record(record: &Record) -> Provenances {
     // `builtOn` has, by export name, the digest of the value that the last successful deploy imported. Records of
     // earlier versions of cdkd have only that, so a value that `holds` lacks is added with unknown resources.
     let mut holds = record.holds();
-    for (name, digest) in record.deploy().map(|deploy| deploy.built_on).unwrap_or_default() {
+    for (name, digest) in record.deploy().map_or_default(|deploy| deploy.built_on) {
         let values = holds.entry(name).or_default();
         let digest = digest.as_str().map(str::to_owned);
         if values.iter().all(|held| held.value != digest) {

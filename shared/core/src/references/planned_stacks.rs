@@ -179,7 +179,7 @@ impl PlannedStacks {
                 format!("`{name}` by {}", stacks.join(" and "))
             })
             .collect();
-        let owner = first_owners.first().map(|key| key.stack.as_str()).unwrap_or_default();
+        let owner = first_owners.first().map_or_default(|key| key.stack.as_str());
         Err(Error::new(
             Code::ExportNameTakenError,
             format!("several stacks of the deploy export the same name: {}", abridged(&duplicates, 20, "; ")),

@@ -121,7 +121,7 @@ pub(super) fn choose_handover(
         // The resource is in a single-resource stack, so its recorded id is the value of `Ref`. That equals the primary identifier for
         // every type that Cloud Control supports and that can be in such a stack.
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
+        let name = schema.primary_identifier.first().map_or_default(ToString::to_string);
         let identifier = IndexMap::from([(name, state.id().to_string())]);
         return Ok(move_from_stack(stack.to_owned(), logical_id, state, identifier));
     }

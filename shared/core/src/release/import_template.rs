@@ -116,7 +116,7 @@ fn in_dependency_order(
 ) -> Result<Vec<MovedResource>> {
     let mut dependencies: IndexMap<ResourceAddress, Vec<ResourceAddress>> = IndexMap::new();
     for id in moved.keys() {
-        let depends_on = record.resource(id).map(|state| state.dependency_list()).unwrap_or_default();
+        let depends_on = record.resource(id).map_or_default(|state| state.dependency_list());
         dependencies.insert(id.clone(), depends_on);
     }
 

@@ -80,7 +80,7 @@ fn a_large_template_fits_beside_its_resources_or_is_refused_at_once() {
     let (planned, template) = plan_with(900_000);
     let of_import = planned.unwrap().template;
     assert!(of_import.to_string().len() < 1_000_000);
-    assert!(Deployed::from_template(&of_import).unwrap().template == template);
+    assert_eq!(Deployed::from_template(&of_import).unwrap().template, template);
     assert_eq!(plan_with(1_000_000).0.err().map(|error| error.code()), Some(Code::CannotRelease));
 }
 

@@ -133,12 +133,12 @@ impl Notice {
         }
 
         let cause: Option<Cause> = serde_json::from_value(parse_json(ended.cause.as_deref())).ok();
-        let details = cause.as_ref().map(|cause| json!(cause.details)).unwrap_or_default();
+        let details = cause.as_ref().map_or_default(|cause| json!(cause.details));
 
         // A successful run lists its stacks in its output, and a failed run in the details of its error.
         let stack_summaries =
             if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
-        let stack_summaries = stack_summaries.as_array().map(Vec::as_slice).unwrap_or_default();
+        let stack_summaries = stack_summaries.as_array().map_or_default(Vec::as_slice);
 
         let verb = verb_of_title(run.operation, ended, &input, &output);
         let names = stack_names(stack_summaries, stacks, &input);

@@ -61,7 +61,7 @@ pub fn with_original_parameters(
 fn top_level_template(inputs: &StackInputs) -> Value {
     // The top-level template has the empty path.
     let Some((_, body)) = inputs.documents().find(|(path, _)| path.is_empty()) else { return Value::Null };
-    parse_document(body).map(Value::Object).unwrap_or_default()
+    parse_document(body).map_or_default(Value::Object)
 }
 
 /// Whether a value contains a mask or a reference to a secret. Each of these is a gap of a `Pattern`. This is also true

@@ -59,7 +59,7 @@ fn read_additional_identifiers(schema: &Value) -> Vec<Vec<PropertyPath>> {
 }
 
 pub(super) fn read_strings(value: Option<&Value>) -> Vec<String> {
-    let items = value.and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+    let items = value.and_then(Value::as_array).map_or_default(Vec::as_slice);
     items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 

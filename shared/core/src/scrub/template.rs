@@ -79,7 +79,7 @@ pub fn template_values(
         ..selection::placeholder_pseudo_parameters(key, account, &[])
     };
 
-    let recorded_parameters = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
+    let recorded_parameters = record.deploy().map_or_default(|deploy| deploy.parameters);
     let sources = ParameterSources {
         previous: recorded_parameters.into_iter().collect(),
         ..ParameterSources::default()

@@ -125,8 +125,8 @@ fn decode_backslash(escape: &[u8], decoded: &mut Vec<u8>) -> Option<usize> {
 fn decode_code_units(escape: &[u8], decoded: &mut Vec<u8>) -> Option<usize> {
     const ESCAPE_LENGTH: usize = r"\uXXXX".len();
 
-    let units =
-        escape.chunks_exact(ESCAPE_LENGTH).take(2).map_while(|unit| hexadecimal(unit.strip_prefix(b"\\u")?));
+    let (escapes, _rest) = escape.as_chunks::<ESCAPE_LENGTH>();
+    let units = escapes.iter().take(2).map_while(|unit| hexadecimal(unit.strip_prefix(b"\\u")?));
     let character = char::decode_utf16(units).next()?.ok()?;
 
     decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());

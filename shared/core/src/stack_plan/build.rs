@@ -289,7 +289,7 @@ impl Planner<'_> {
                 continue;
             }
 
-            let own_dependencies = dependencies.get(id).map(Vec::as_slice).unwrap_or_default();
+            let own_dependencies = dependencies.get(id).map_or_default(Vec::as_slice);
             let is_nested_stack = self.tree.stack(&id.nested_stack()).is_ok();
             let step = if is_nested_stack {
                 let has_steps_inside = planned.steps.iter().any(|step| step.id.is_inside(id));

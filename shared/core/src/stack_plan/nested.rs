@@ -176,7 +176,7 @@ pub(super) fn steps_waiting_for_deletes(
         for enclosing_stack in address.ancestors() {
             deleted_later.push(enclosing_stack.clone());
             let dependencies =
-                record.resource(&enclosing_stack).map(|state| state.dependency_list()).unwrap_or_default();
+                record.resource(&enclosing_stack).map_or_default(|state| state.dependency_list());
             for dependency in dependencies {
                 add_dependency(dependency, &mut deleted_later);
             }

@@ -76,7 +76,7 @@ impl Field<String> {
 
 impl Field<Object> {
     pub fn to_map(&self) -> Map<String, Value> {
-        self.get().map(|object| object.0.clone()).unwrap_or_default()
+        self.get().map_or_default(|object| object.0.clone())
     }
 
     /// Sets the object, or removes the field if it is empty.

@@ -70,7 +70,7 @@ impl Imports for Published {
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
         let RecordKey { stack, region } = &read.source;
-        let through = read.role.as_ref().map(|role| format!("@{role}")).unwrap_or_default();
+        let through = read.role.as_ref().map_or_default(|role| format!("@{role}"));
         Self::value(&read.output, format!("{stack}/{region}/{}{through}", read.output), read.to_string())
     }
 }

@@ -32,7 +32,7 @@ impl Run {
     /// renewal is an object of the journal. Here it changes the fence, so that the numbers of later objects stay.
     pub fn renew(&mut self, world: &mut World) {
         let number = self.memory.next;
-        let sent = self.memory.append.as_ref().map(|(_, entries)| entries.clone()).unwrap_or_default();
+        let sent = self.memory.append.as_ref().map_or_default(|(_, entries)| entries.clone());
         let own = Effect::WriteJournal { number, entries: sent };
         let key = self.key().clone();
         let taken = world.journals.get(&key).is_some_and(|journal| journal.contains_key(&number));

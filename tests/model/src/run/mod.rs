@@ -617,8 +617,7 @@ impl Run {
         self.part()
             .planned
             .as_ref()
-            .map(|planned| planned.plan().coordination.exports_kept_until_clean_up.clone())
-            .unwrap_or_default()
+            .map_or_default(|planned| planned.plan().coordination.exports_kept_until_clean_up.clone())
     }
 
     fn template(&self) -> Template {

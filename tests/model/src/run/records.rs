@@ -435,7 +435,7 @@ impl Run {
         let mut stacks = BTreeMap::from([(StackPath::ROOT, root)]);
         let own = stacks.entry(template.path().clone()).or_default();
         own.published = published;
-        own.reads = planned.parts.get(&template.path()).map(|part| part.reads.clone()).unwrap_or_default();
+        own.reads = planned.parts.get(&template.path()).map_or_default(|part| part.reads.clone());
         if template.nested {
             own.deploy = deploy(NESTED_ID);
         }

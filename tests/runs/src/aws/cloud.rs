@@ -252,8 +252,7 @@ impl Cloud {
 
         let function = text(&properties, "FunctionName").to_owned();
         if type_name == VERSION {
-            properties[CAPTURED] =
-                self.resources.get(&function).map(Resource::configuration).unwrap_or_default();
+            properties[CAPTURED] = self.resources.get(&function).map_or_default(Resource::configuration);
         }
 
         let content = &properties["Content"];
@@ -419,7 +418,7 @@ impl Cloud {
                 .replace(&queue_url(REGION, ""), "")
         });
         let result = resource.as_ref().map(|resource| resource.serial).map_err(|refusal| *refusal);
-        let type_name = resource.as_ref().map(|resource| resource.type_name.clone()).unwrap_or_default();
+        let type_name = resource.as_ref().map_or_default(|resource| resource.type_name.clone());
         let is_user = |resource: &Resource| {
             operation == Operation::Delete && named_by(resource.value()).is_some_and(|named| named == id)
         };

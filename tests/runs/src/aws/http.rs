@@ -8,7 +8,7 @@ use std::time::Duration;
 use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
-use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_config::{Region, SdkConfig};
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::SharedCredentialsProvider;
 use aws_smithy_async::rt::sleep::{AsyncSleep, Sleep};
@@ -45,7 +45,7 @@ pub type Form = BTreeMap<String, String>;
 /// Returns the configuration of an SDK that talks to the account of this thread.
 pub fn config() -> SdkConfig {
     SdkConfig::builder()
-        .behavior_version(BehaviorVersion::v2026_01_12())
+        .behavior_version(cdkd_http::behavior_version())
         .http_client(http_client_fn(|_, _| SharedHttpConnector::new(InMemory)))
         .sleep_impl(InMemory)
         .endpoint_url(ENDPOINT)
@@ -158,7 +158,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
     let actor = |role: &str| Actor {
         role: role.to_owned(),
         is_abroad: region != REGION,
-        ..caller.map(Caller::actor).unwrap_or_default()
+        ..caller.map_or_default(Caller::actor)
     };
     let body = request.body().bytes().unwrap_or_default();
     let refusal =

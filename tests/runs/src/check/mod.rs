@@ -633,7 +633,7 @@ impl<'a> Scene<'a> {
                 (known.imports, known.holds, known.may_have_passing_value) = Default::default();
             }
             deployed.extend(seen.version);
-            let imports = self.published(name).map(Stack::imports).unwrap_or_default();
+            let imports = self.published(name).map_or_default(Stack::imports);
             known.exporters = imports
                 .into_iter()
                 .map(|import| (import.to_owned(), self.exporter(self.after, import)))

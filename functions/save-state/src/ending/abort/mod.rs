@@ -154,8 +154,7 @@ pub(crate) async fn end_stack(
     let report = steps_to_report(documents, &key).await?;
     // The plan may warn that the delete of an old resource stays pending. If the handler of a custom resource has since
     // returned that old physical id, the resource is in use again, and the warning is dropped.
-    let mut warnings =
-        without_revived_leftovers(plan.map(|plan| plan.warnings).unwrap_or_default(), &report.steps);
+    let mut warnings = without_revived_leftovers(plan.map_or_default(|plan| plan.warnings), &report.steps);
     warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
 
     // A stack is not started if another stack has failed. Its report gets no error, which would only repeat that

@@ -254,7 +254,7 @@ impl RunDocuments<'_> {
     /// The digest in the run's payload selects the version. A large run stores its `WaveQueue` in this way.
     pub(crate) async fn read_by_digest<D: Document>(&self) -> Result<D> {
         let digest = self.run.documents.get(D::NAME);
-        let part = digest.map(Digest::to_string).unwrap_or_default();
+        let part = digest.map_or_default(Digest::to_string);
         self.read_at(&self.run.document_key(&part_name::<D>(&part)), digest).await
     }
 

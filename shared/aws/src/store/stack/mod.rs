@@ -155,7 +155,7 @@ impl Session {
     /// Errors are ignored. A later step renews the lock, or the step that needs the lock finds that it is lost.
     async fn renew_locks_of_other_stacks(&self) {
         let config = self.invocation.runs.documents(&self.run).read::<RunConfig>().await;
-        let stacks = config.map(|config| config.stacks()).unwrap_or_default();
+        let stacks = config.map_or_default(|config| config.stacks());
         let renewals = stacks.into_iter().filter(|stack| *stack != self.key).map(|key| async move {
             let effects = LockAndJournal { invocation: &self.invocation, key: &key };
             let _held = drive(&effects, Hold::for_other_stack(key.clone(), self.run.execution.clone())).await;

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
-use notify::{ErrorKind, Event, RecommendedWatcher, RecursiveMode, Watcher as _};
+use notify::{ErrorKind, Event, PathOp, RecommendedWatcher, Watcher as _};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::app::settings::unusable;
@@ -132,7 +132,7 @@ fn send_snapshots(
     while !sender.is_closed() {
         // The user may have added a folder, so each round subscribes again. A change between two subscriptions causes
         // no event, but the snapshot below finds it. The subscription lasts until `_watcher` is dropped.
-        let (_watcher, events) = subscribe(&last_seen).map_err(|error| {
+        let (_watcher, events) = subscribe(&last_seen.folders).map_err(|error| {
             unusable(&files.app_folder, &error)
                 .hint("leave large folders out with `watch.exclude` in `cdk.json`")
         })?;
@@ -162,23 +162,21 @@ fn is_read(event: &notify::Result<Event>) -> bool {
 }
 
 /// Subscribes to each folder by itself. A recursive subscription would also go through `node_modules`.
-fn subscribe(
-    snapshot: &Snapshot,
+fn subscribe<'f>(
+    folders: impl IntoIterator<Item = &'f PathBuf>,
 ) -> notify::Result<(RecommendedWatcher, mpsc::Receiver<notify::Result<Event>>)> {
     let (sender, events) = mpsc::channel();
     let mut watcher = notify::recommended_watcher(sender)?;
 
-    let mut paths = watcher.paths_mut();
-    for folder in &snapshot.folders {
-        // Only the system's limit of watches is an error. A folder that has vanished, or that cannot be read, has no
-        // files to watch.
-        if let Err(error) = paths.add(folder, RecursiveMode::NonRecursive)
-            && matches!(error.kind, ErrorKind::MaxFilesWatch)
-        {
-            return Err(error);
+    let mut remaining: Vec<PathOp> = folders.into_iter().map(PathOp::watch_non_recursive).collect();
+    while let Err(error) = watcher.update_paths(remaining) {
+        // A folder that has vanished, or that cannot be read, has no files to watch. Only the system's limit of watches
+        // is an error, and one that no folder has caused.
+        if error.origin.is_none() || matches!(error.source.kind, ErrorKind::MaxFilesWatch) {
+            return Err(error.source);
         }
+        remaining = error.remaining;
     }
-    paths.commit()?;
     Ok((watcher, events))
 }
 
@@ -188,6 +186,16 @@ mod tests {
 
     use super::*;
     use crate::app::settings::{Settings, write};
+
+    #[test]
+    fn a_folder_that_has_vanished_does_not_hide_those_after_it() {
+        let app = tempfile::tempdir().unwrap();
+        let (_watcher, events) = subscribe(&[app.path().join("gone"), app.path().to_owned()]).unwrap();
+
+        write(&app.path().join("app.ts"), "new").unwrap();
+
+        assert!(events.recv_timeout(Duration::from_mins(1)).unwrap().is_ok());
+    }
 
     #[tokio::test]
     async fn a_file_that_the_synthesis_writes_again_is_no_change() {

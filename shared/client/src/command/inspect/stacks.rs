@@ -129,7 +129,7 @@ async fn print_consumers_and_readers(
             if read.stack == key.stack.as_str() { String::new() } else { format!(" of {}", read.stack) };
         let what_is_read = describe_if_automatic(&read.output)
             .unwrap_or_else(|| format!("the output `{}`{of_other_stack}", read.output));
-        let problem = read.problem().map(|problem| format!(", {problem}")).unwrap_or_default();
+        let problem = read.problem().map_or_default(|problem| format!(", {problem}"));
         terminal.print(&one_line(&format!("{reader} reads {what_is_read}{problem}")));
     }
 }

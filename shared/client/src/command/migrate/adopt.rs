@@ -69,8 +69,7 @@ impl Adopt {
         let stacks_of_all_regions: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
         let mut obstacles = Vec::new();
         for region_run in runs {
-            let texts =
-                app.as_ref().map(|app| non_ascii_texts(app, &region_run, &client)).unwrap_or_default();
+            let texts = app.as_ref().map_or_default(|app| non_ascii_texts(app, &region_run, &client));
             let input = self.input(&client, &region_run, &stacks_of_all_regions, texts);
             let question = format!(
                 "Adopt {}? No resource changes. Afterwards, deploy only with `cdkdctl`, and no longer with `cdk deploy`.",
@@ -141,7 +140,7 @@ fn non_ascii_texts(app: &App, region_run: &NamedStacks, client: &Client) -> Vec<
         publish_only: false,
         exporters: Exporters::NONE,
     };
-    let selected = app.select(request).map(|selection| selection.stacks).unwrap_or_default();
+    let selected = app.select(request).map_or_default(|selection| selection.stacks);
     let templates = selected.iter().flat_map(SelectedStack::all_templates);
     let parsed_templates = templates.filter_map(|template| serde_json::from_slice(template).ok());
     let texts: BTreeSet<String> = parsed_templates.flat_map(|template| outside_ascii(&template)).collect();

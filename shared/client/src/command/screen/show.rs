@@ -76,7 +76,7 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
         };
         let outcome = terminal.paint_result(color_of(summary.outcome), words);
         let counts = counts_in_words(&summary.counts.unwrap_or_default());
-        let account = account.as_ref().map(|account| format!("{account} ")).unwrap_or_default();
+        let account = account.as_ref().map_or_default(|account| format!("{account} "));
         lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
         lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
     }

@@ -228,7 +228,7 @@ fn read_stack(id: &str, fields: &Fields<'_>, properties: &Fields<'_>, folder: &s
     let environment = fields.text("environment")?.and_then(Environment::parse);
     let environment =
         environment.ok_or_else(|| fields.wrong_field("environment", "`aws://account/region`"))?;
-    let metadata = fields.object("metadata")?.map(|metadata| Metadata::read(&metadata)).unwrap_or_default();
+    let metadata = fields.object("metadata")?.map_or_default(|metadata| Metadata::read(&metadata));
     let metadata_file = fields.text("additionalMetadataFile")?;
     Ok(StackArtifact {
         id: id.to_owned(),

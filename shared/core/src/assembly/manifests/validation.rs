@@ -123,7 +123,7 @@ pub(crate) fn is_within(path: &str, stack: &str) -> bool {
 
 /// Returns the items of a list, or none if the value is no list.
 pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+    value.as_array().map_or_default(Vec::as_slice)
 }
 
 /// Returns a string, or `""` if the value is none.

@@ -88,7 +88,7 @@ impl AssemblyReader {
         let documents =
             document_files.filter_map(|path| self.documents.get(path)).map(Vec::as_slice).collect();
 
-        let annotations = self.metadata(stack).map(|metadata| metadata.annotations).unwrap_or_default();
+        let annotations = self.metadata(stack).map_or_default(|metadata| metadata.annotations);
         let report = self.documents.get(validation::REPORT);
         let has_errors = annotations.iter().any(|annotation| annotation.level == Level::Error)
             || report.is_some_and(|report| validation::has_error_in(report, &stack.artifact.display_name));

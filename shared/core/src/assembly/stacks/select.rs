@@ -210,7 +210,7 @@ impl StackSelector {
                     .filter_map(|other| self.key_in_own_account(*other))
                     .collect(),
                 producers_in_other_accounts: self.producers_in_other_accounts(index, stack),
-                exports: self.links.get(&index).map(|links| links.exports.clone()).unwrap_or_default(),
+                exports: self.links.get(&index).map_or_default(|links| links.exports.clone()),
             });
         }
         Ok(to_deploy)
@@ -244,7 +244,7 @@ impl StackSelector {
 
     /// The name of the stack in messages.
     fn label(&self, index: usize) -> String {
-        self.assembly.stacks.get(index).map(AssemblyStack::label).unwrap_or_default()
+        self.assembly.stacks.get(index).map_or_default(AssemblyStack::label)
     }
 
     /// Adds the stacks on which the selected ones depend according to the manifests, as the CDK CLI does.

@@ -158,7 +158,7 @@ fn has_include_at_any_depth(value: &Value) -> bool {
 
 /// Returns the calls of macros under `key`, which may have one call or a list.
 fn calls<'a>(fields: &'a Object, key: &str) -> &'a [Value] {
-    fields.get(key).map(items_or_single).unwrap_or_default()
+    fields.get(key).map_or_default(items_or_single)
 }
 
 fn is_include(call: &Value) -> bool {

@@ -33,7 +33,7 @@ impl Scan {
     /// Fails with `InvalidAssembly` if the archive has no image, or lacks a part of the image.
     pub fn image(&self) -> Result<Manifest> {
         if let Some((_, index)) = self.document("index.json")? {
-            let manifests = index["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let manifests = index["manifests"].as_array().map_or_default(Vec::as_slice);
             // `index.json` may list images that the archive lacks, such as those for other platforms than that of the
             // machine which saved it. These are skipped.
             for descriptor in manifests.iter().rev() {
@@ -150,7 +150,7 @@ impl Scan {
             digest: Some(digest(config_bytes)),
             compressed_type: None,
         }];
-        let layers = image["Layers"].as_array().map(Vec::as_slice).unwrap_or_default();
+        let layers = image["Layers"].as_array().map_or_default(Vec::as_slice);
         for layer in layers {
             let layer = self.required_file(layer)?;
             if layer.compression == Compression::Zstandard {

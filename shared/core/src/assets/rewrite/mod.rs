@@ -347,7 +347,7 @@ impl Rewriter<'_> {
                 json!([join_of_list])
             } else {
                 // The items were moved into the `Fn::Join` above, and are moved back.
-                join_of_list.pointer_mut("/Fn::Join/1").map(Value::take).unwrap_or_default()
+                join_of_list.pointer_mut("/Fn::Join/1").map_or_default(Value::take)
             };
             return is_changed;
         }

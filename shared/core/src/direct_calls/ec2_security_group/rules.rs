@@ -15,7 +15,7 @@ pub(crate) fn default_outbound_rules() -> [Value; 2] {
 
 /// Returns the outbound rules in the properties or the model of a group.
 pub(crate) fn outbound_rules(group: &Value) -> &[Value] {
-    group[EGRESS].as_array().map(Vec::as_slice).unwrap_or_default()
+    group[EGRESS].as_array().map_or_default(Vec::as_slice)
 }
 
 /// Whether a rule is one of those that a new group has.

@@ -47,7 +47,7 @@ impl Deploy<'_> {
                 .collect::<Result<_>>()?,
         );
 
-        state.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
+        state.set_dependencies(self.needs.get(path).map_or_default(Vec::as_slice));
         state.set_deletion_policy(resource.deletion_policy);
         state.set_update_replace_policy(resource.update_replace_policy);
         if let Some(adoption) = self.adoption {

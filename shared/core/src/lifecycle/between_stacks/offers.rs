@@ -95,7 +95,7 @@ impl<'d> Offers<'d> {
     /// repeated, the listener is replaced, and an offer of its ARN would be wrong.
     fn unfinished_early_creates(&self, step: &Step) -> impl Iterator<Item = ResourceAddress> {
         let needs_of = |address: &ResourceAddress| {
-            self.deploy.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
+            self.deploy.plan.step(address).map_or_default(|step| step.needs.clone())
         };
         let is_unfinished = |address: &ResourceAddress| {
             self.deploy.engine.resource(address).is_some_and(|state| state.is_unfinished())

@@ -61,9 +61,8 @@ impl Rollback<'_> {
     /// function that could not be restored still sends to a new queue, so the queue has to stay.
     fn spare_unrestored_and_their_dependencies(&self, deletes: &mut Vec<Step>) {
         let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
-        let dependencies_of = |address: &ResourceAddress| {
-            self.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
-        };
+        let dependencies_of =
+            |address: &ResourceAddress| self.plan.step(address).map_or_default(|step| step.needs.clone());
 
         let unrestored_on_record =
             unrestored.iter().filter(|address| self.engine.resource(address).is_some());

@@ -86,7 +86,7 @@ impl ForceUnlock {
                 Next::Go(Self { state: ForceUnlocking::Fencing(fence), ..self }, effects)
             }
             Next::End(Ok(())) => {
-                let etag = self.found.as_ref().map(|found| found.etag.clone()).unwrap_or_default();
+                let etag = self.found.as_ref().map_or_default(|found| found.etag.clone());
                 self.enter_state(ForceUnlocking::Deleting, Effect::DeleteLock { etag })
             }
             Next::End(Err(error)) => Next::failed(error),

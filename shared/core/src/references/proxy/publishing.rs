@@ -84,7 +84,7 @@ impl Proxy {
 
         // A retired export, which has left the template, stays if the proxy stack has it already, but is never added.
         // It must not get new importers, and another tool may have stored a secret as its value.
-        let retired = records.first().map(|root| root.retired_exports()).unwrap_or_default();
+        let retired = records.first().map_or_default(|root| root.retired_exports());
         exports.retain(|(name, _)| {
             present_exports.contains_key(name.as_str()) || !retired.contains_key(name.as_str())
         });

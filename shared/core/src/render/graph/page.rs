@@ -178,7 +178,7 @@ fn add_boxes(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) {
 
 /// Returns the data of an SVG path that passes each point horizontally.
 fn curve(points: &[Point]) -> String {
-    let mut data = points.first().map(|Point { x, y }| format!("M{x:.1} {y:.1}")).unwrap_or_default();
+    let mut data = points.first().map_or_default(|Point { x, y }| format!("M{x:.1} {y:.1}"));
     for (start, Point { x, y }) in points.iter().zip(points.iter().skip(1)) {
         let middle = start.x.midpoint(*x);
         let _ = write!(data, "C{middle:.1} {:.1} {middle:.1} {y:.1} {x:.1} {y:.1}", start.y);

@@ -244,7 +244,7 @@ fn before_and_after(before: Option<&Value>, after: Option<&Value>) -> String {
         }
         (Some(before), Some(after)) => format!("{} → {}", as_code(&before), as_code(&after)),
         (Some(before), None) => format!("<s>{}</s>", as_code(&before)),
-        (None, after) => after.as_deref().map(as_code).unwrap_or_default(),
+        (None, after) => after.as_deref().map_or_default(as_code),
     }
 }
 

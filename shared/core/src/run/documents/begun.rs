@@ -100,7 +100,7 @@ impl Begun {
 
     /// Returns the exports of the stack at `path` that an earlier run had withdrawn.
     pub fn withdrawn(&self, path: &StackPath) -> &[ExportName] {
-        self.withdrawing.get(path).map(Vec::as_slice).unwrap_or_default()
+        self.withdrawing.get(path).map_or_default(Vec::as_slice)
     }
 
     /// Returns the paths of the nested stacks that were on record. `withdrawing` has a key for each of them.

@@ -71,7 +71,7 @@ impl Constructs {
         let Some(Construct { path, source }) = self.construct_in_error(&Cause::from(&error)) else {
             return error;
         };
-        let source_suffix = source.as_ref().map(|source| format!(", at {source}")).unwrap_or_default();
+        let source_suffix = source.as_ref().map_or_default(|source| format!(", at {source}"));
         let message = format!("{} [{path}{source_suffix}]", error.message());
         let error = error.with_message(message).detail("construct", path.as_str());
 

@@ -227,7 +227,7 @@ fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
 
 /// Returns the digest of the revision that the run deploys.
 fn revision_to_deploy(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
-    let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
+    let proxy = plan.proxy.as_ref().map_or_default(|proxy| proxy.settings);
     Ok(stack.stack.revision(proxy)?.encode().digest)
 }
 

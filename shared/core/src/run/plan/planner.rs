@@ -219,7 +219,7 @@ fn guards_of_run(config: &RunConfig, stacks: &[StackPlan]) -> Result<Guards> {
 /// Adds a hint to an error if `--moves auto` would move a resource, which may be what the user wanted.
 fn with_move_hint(error: Error, offered: Option<&Move>) -> Error {
     let Some(Move { from, to, .. }) = offered else { return error };
-    let otherwise = error.hint_text().map(|hint| format!(". Otherwise: {hint}")).unwrap_or_default();
+    let otherwise = error.hint_text().map_or_default(|hint| format!(". Otherwise: {hint}"));
     error.hint(format!(
         "possibly unrelated to this error: `{from}` looks renamed or moved to `{to}`. If it was, keep \
          it with `--moves auto`{otherwise}"

@@ -133,6 +133,7 @@ impl Account {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "the account is in memory")]
 impl LogReader for Account {
     type Error = Error;
 

@@ -103,7 +103,7 @@ impl<'m> MovesOfRegion<'m> {
     pub fn sources(&self, selection: &Selection) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let mut source_target_pairs = self.mapping.unselected_sources(&self.selected_names());
         for (key, record) in &self.selected {
-            let unfinished_move_partners = record.map(Record::move_partners).unwrap_or_default();
+            let unfinished_move_partners = record.map_or_default(Record::move_partners);
             source_target_pairs
                 .extend(unfinished_move_partners.into_iter().map(|partner| (partner, key.stack.clone())));
         }

@@ -305,7 +305,7 @@ fn find_changing_outputs(
         [ChangeLikelihood::Unexpected, ChangeLikelihood::OnReplacement, ChangeLikelihood::OnUpdate]
     {
         let listing_with_unknowns =
-            evaluate(likelihood).map(|outputs| exports::output_entries(&outputs)).unwrap_or_default();
+            evaluate(likelihood).map_or_default(|outputs| exports::output_entries(&outputs));
         let affected_keys: Vec<String> = listing.unknown_in(&listing_with_unknowns).cloned().collect();
         if affected_keys.is_empty() {
             // The later rounds have only fewer unknown values, so they cannot affect an output either.

@@ -45,7 +45,7 @@ pub fn check_repeated_revision(
 /// Returns the digest of the revision that a record names, as in [`StackConfig::expected_revision`]. An empty string
 /// means that there is no record, or that it names no revision.
 pub fn named_revision(record: Option<&Record>) -> String {
-    record.and_then(|record| record.deploy()?.revision).map(|digest| digest.to_string()).unwrap_or_default()
+    record.and_then(|record| record.deploy()?.revision).map_or_default(|digest| digest.to_string())
 }
 
 /// Refuses a rollback or a prune if another run has deployed the stack between the selection and the lock. A run that

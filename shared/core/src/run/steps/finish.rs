@@ -83,7 +83,7 @@ impl Ending<'_> {
     }
 
     fn notices(&self) -> Vec<String> {
-        self.config.map(|config| config.notices.clone()).unwrap_or_default()
+        self.config.map_or_default(|config| config.notices.clone())
     }
 
     /// Returns the warnings of the run and of all stacks, each of them once.

@@ -95,7 +95,7 @@ impl NameRule {
     /// Builds the name. Returns `None` if the hash and the suffix alone use up the allowed length.
     fn compose(&self, seed: &NameSeed<'_>, properties: &Value) -> Option<String> {
         let suffix = self.needed_suffix(properties);
-        let separator = self.separator.map(String::from).unwrap_or_default();
+        let separator = self.separator.map_or_default(String::from);
         let room_before_hash = self.max_length.checked_sub(HASH_LENGTH + separator.len() + suffix.len())?;
         if room_before_hash == 0 {
             return None;
@@ -129,7 +129,7 @@ impl NameRule {
     /// services refuse names with `--`.
     fn with_allowed_characters(&self, text: &str) -> String {
         let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-        let allowed = words.collect::<Vec<_>>().join(&self.separator.map(String::from).unwrap_or_default());
+        let allowed = words.collect::<Vec<_>>().join(&self.separator.map_or_default(String::from));
         if self.lower_case { allowed.to_ascii_lowercase() } else { allowed }
     }
 
@@ -157,7 +157,7 @@ impl NameRule {
 impl fmt::Display for NameRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let case = if self.lower_case { 'a' } else { 'A' };
-        let separator = self.separator.map(String::from).unwrap_or_default();
+        let separator = self.separator.map_or_default(String::from);
         write!(f, "{}:{}:{case}{separator}", self.property, self.max_length)
     }
 }

@@ -190,7 +190,7 @@ fn merge<T>(mut a: Members<T>, b: Members<T>, mut join: impl FnMut(T, T) -> T) -
 
 /// Returns the items of the array that a node has under `key`, or no items if it has no such array.
 fn array_at<'s>(node: &'s Value, key: &str) -> &'s [Value] {
-    node.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+    node.get(key).and_then(Value::as_array).map_or_default(Vec::as_slice)
 }
 
 /// Whether the node lists its values, and none of them could be a number or boolean in a template.

@@ -60,8 +60,7 @@ pub fn remove_foreign_list_items(resource: &Resource, live: &mut Value, candidat
         let items_of_others: Vec<Value> = item_resources(resource, resource_list, candidate_resources)
             .map(|other| item_of(resource_list, other))
             .collect();
-        let declared_items =
-            resource.deployed[resource_list.list].as_array().map(Vec::as_slice).unwrap_or_default();
+        let declared_items = resource.deployed[resource_list.list].as_array().map_or_default(Vec::as_slice);
 
         items.retain(|item| {
             let is_declared = contains_item(resource_list, declared_items, item);

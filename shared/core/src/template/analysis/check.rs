@@ -467,7 +467,7 @@ mod tests {
     /// Checks a template, and returns the code, the path and the message of its error.
     fn refused(document: Value) -> Option<(String, String, String)> {
         let error = Stack::new(document).check().err()?;
-        let path = error.template_location().map(|location| location.path.join(".")).unwrap_or_default();
+        let path = error.template_location().map_or_default(|location| location.path.join("."));
         Some((error.code().name().to_owned(), path, error.message().to_owned()))
     }
 

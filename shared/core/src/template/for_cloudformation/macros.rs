@@ -22,7 +22,7 @@ pub(crate) fn declared_macro_for<'t>(resource: &Value, template: &'t Value) -> O
 
 /// Adds a macro to those that a template declares.
 pub fn declare(template: &mut Value, name: &str) {
-    let declared = template.get(TRANSFORM).map(items_or_single).unwrap_or_default();
+    let declared = template.get(TRANSFORM).map_or_default(items_or_single);
     let mut declared = declared.to_vec();
     if !declared.contains(&json!(name)) {
         declared.push(json!(name));

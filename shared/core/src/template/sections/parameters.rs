@@ -151,7 +151,7 @@ impl Parameter {
         reader: &mut Reader,
         at: &TemplateLocation,
     ) -> Option<Parameter> {
-        let name = at.path.last().map(String::as_str).unwrap_or_default();
+        let name = at.path.last().map_or_default(String::as_str);
         let mut parameter = Parameter::default();
 
         for (key, value) in declaration {

@@ -415,7 +415,7 @@ impl Reader {
             }
         }
         if !has_value {
-            let name = at.path.last().map(String::as_str).unwrap_or_default();
+            let name = at.path.last().map_or_default(String::as_str);
             self.add_error(format!("output `{name}` has no `Value`"), at);
         }
         Some(output)

@@ -26,7 +26,7 @@ impl PlannedStacks<'_> {
     /// run.
     pub(super) fn leave_out_stranded_readers(&mut self) {
         for name in STACKS.into_iter().filter(|name| !self.run.intent.stacks.contains(name)) {
-            let reads = self.planned.get(&name).map(Stack::reads).unwrap_or_default();
+            let reads = self.planned.get(&name).map_or_default(Stack::reads);
             if reads.into_iter().any(|(producer, number)| self.output(producer, number).is_none()) {
                 self.planned.remove(&name);
             }

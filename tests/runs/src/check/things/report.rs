@@ -89,7 +89,7 @@ impl Checker {
         let of_run = run.failure.as_ref().map(|_| run.cause.clone());
         Some(Report {
             stack,
-            template: Rc::new(wanted.map(synthesis::things::template).unwrap_or_default()),
+            template: Rc::new(wanted.map_or_default(synthesis::things::template)),
             imported: self.imported_things(stack),
             outcome: outcome(run, stack, plan.is_some()).to_owned(),
             plan: plan

@@ -30,7 +30,7 @@ pub(super) async fn plan_and_deploy(
     terminal: &Terminal,
 ) -> Result<Ended> {
     let mut attempts = Attempts::default();
-    let mut stacks_changed_so_far = failed_run.map(changed_stacks).unwrap_or_default();
+    let mut stacks_changed_so_far = failed_run.map_or_default(changed_stacks);
 
     // For example, a CI job's run has failed with `ApprovalRequired`. The plan below normally fails for the same
     // reason, and shows why. If that plan passes instead, the run's refusal is returned, so that a refused deploy never

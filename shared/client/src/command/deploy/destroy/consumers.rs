@@ -36,7 +36,7 @@ impl Destroy {
     /// Extends the hint of an error about consumers. For example, `Web` imports from `Api`, which imports from `Data`.
     /// The run that refuses to destroy `Data` names only `Api`, but `Web` has to be destroyed too.
     pub(super) async fn with_indirect_consumers(&self, client: &Client, error: Error) -> Error {
-        let consumers = error.details.get("consumers").map(consumers_in).unwrap_or_default();
+        let consumers = error.details.get("consumers").map_or_default(consumers_in);
         match Blockers::find(client, &consumers).await {
             Ok(blockers) if blockers.stacks.len() > consumers.len() => {
                 error.hint(self.hint_to_destroy_together(client, &blockers).await)

@@ -36,7 +36,7 @@ impl Destroy {
             _ => format!("{:#}", ended.result),
         });
         let Some(refusal) = ended.view.destroy.refusals.first().cloned() else { return Ok(()) };
-        let consumers = refusal.details.get("consumers").map(consumers_in).unwrap_or_default();
+        let consumers = refusal.details.get("consumers").map_or_default(consumers_in);
         Err(if consumers.is_empty() {
             refusal.into()
         } else {

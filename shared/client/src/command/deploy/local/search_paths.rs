@@ -58,7 +58,7 @@ pub fn split(list: &str) -> impl Iterator<Item = PathBuf> {
 
 /// Returns the entries of a search path in the environment of this process.
 pub fn from_shell(name: &str) -> Vec<PathBuf> {
-    env::var_os(name).map(|list| env::split_paths(&list).collect()).unwrap_or_default()
+    env::var_os(name).map_or_default(|list| env::split_paths(&list).collect())
 }
 
 /// Sets a search path for a command. Sets nothing if a folder contains the separator.

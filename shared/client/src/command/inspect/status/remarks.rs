@@ -97,6 +97,6 @@ pub(super) fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
         show::short_run_id(&deploy.run),
         deploy.claims.as_suffix(),
         abridged(&unfinished, MAX_NAMES_IN_LINE, ", "),
-        way_back.map(|advice| format!("; {advice}")).unwrap_or_default()
+        way_back.map_or_default(|advice| format!("; {advice}"))
     )
 }

@@ -61,7 +61,7 @@ impl Details {
         if !self.deploys.commits.is_empty() {
             let commit = self.deploys.commits.get(key);
             // `.8` cuts the commit to eight characters.
-            cells.push(commit.map(|commit| format!("{:.8}", one_line(commit))).unwrap_or_default());
+            cells.push(commit.map_or_default(|commit| format!("{:.8}", one_line(commit))));
         }
 
         let (color, state) = self.state(stack);

@@ -205,7 +205,7 @@ fn install_commands(
         let words = pairs.iter().map(|(name, value)| print::quoted(&format!("{name}={value}")));
         words.collect::<Vec<_>>().join(" ")
     };
-    let role = role.map(|role| format!(" --role-arn {}", print::quoted(&role))).unwrap_or_default();
+    let role = role.map_or_default(|role| format!(" --role-arn {}", print::quoted(&role)));
     let tags = if tags.is_empty() { String::new() } else { format!(" --tags {}", as_assignments(&tags)) };
     let template = print::quoted(&package.folder().join("template.yaml").to_string_lossy());
     vec![

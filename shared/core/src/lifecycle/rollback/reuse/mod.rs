@@ -173,7 +173,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let ReusableResource { state, pending } = reusable;
 
-        let mut changes = pending.map(|pending| pending.changes_to_remove()).unwrap_or_default();
+        let mut changes = pending.map_or_default(|pending| pending.changes_to_remove());
         changes.push(put(target.address, state.clone()));
         changes.extend(current.map(|current| schedule_delete_of_old(target, current)));
         self.change_record(changes).await?;

@@ -105,7 +105,7 @@ impl RunConfig {
     pub fn stacks_before(&self, key: &RecordKey) -> Vec<RecordKey> {
         let stacks: BTreeMap<String, &StackOfLevel> =
             self.levels.iter().flatten().map(|stack| (id_in_run(&stack.key()), stack)).collect();
-        let direct_needs = |id: &String| stacks.get(id).map(|stack| stack.needs.clone()).unwrap_or_default();
+        let direct_needs = |id: &String| stacks.get(id).map_or_default(|stack| stack.needs.clone());
         let needed_ids = reachable(direct_needs(&id_in_run(key)), direct_needs);
         needed_ids.iter().filter_map(|id| stacks.get(id)).map(|stack| stack.key()).collect()
     }

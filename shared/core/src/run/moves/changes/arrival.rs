@@ -80,7 +80,7 @@ impl NewDependencies {
         let Some((dependent, dependency)) = user.siblings_with(arriving) else { return };
 
         let dependencies_of = |address: &ResourceAddress| {
-            let mut all = record.view(address).map(ResourceState::dependency_list).unwrap_or_default();
+            let mut all = record.view(address).map_or_default(ResourceState::dependency_list);
             all.extend(self.by_dependent.get(address).into_iter().flatten().cloned());
             all
         };
@@ -116,9 +116,8 @@ pub(in crate::run::moves) fn users_of<'r>(
     let resource_matcher = matcher_for(record, vacated_addresses, address, arriving);
     let names_arriving_resource =
         |text: &str| resource_matcher.identities().any(|name| contains_name(text, name));
-    let dependencies_of = |address: &ResourceAddress| {
-        record.view(address).map(ResourceState::dependency_list).unwrap_or_default()
-    };
+    let dependencies_of =
+        |address: &ResourceAddress| record.view(address).map_or_default(ResourceState::dependency_list);
     // What the arriving resource depends on cannot also be its user, or the dependencies would form a cycle.
     let dependencies_of_arriving = reachable(arriving.dependency_list(), dependencies_of);
 

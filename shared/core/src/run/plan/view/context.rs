@@ -91,7 +91,7 @@ impl UnplannedStack {
             "NotificationArns": config.notification_arns,
         });
 
-        let new_proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
+        let new_proxy = plan.proxy.as_ref().map_or_default(|proxy| proxy.settings);
         let old_proxy = self.deployed.proxy.unwrap_or_else(|| self.record.proxy());
         before["ProxyStack"] = proxy_setting(old_proxy);
         after["ProxyStack"] = proxy_setting(new_proxy);

@@ -28,7 +28,7 @@ impl WaveQueue {
         let mut wave_bytes = 0;
         let dependents_by_stack = self.dependents();
         for id in self.waiting_ids(pass) {
-            let dependents = dependents_by_stack.get(&id).map(Vec::as_slice).unwrap_or_default();
+            let dependents = dependents_by_stack.get(&id).map_or_default(Vec::as_slice);
             if let Some(item) = self.item_for(&id, pass, dependents, &wave) {
                 // The id is also added to the `followers` of each predecessor, with two quotes and a comma.
                 wave_bytes += json_size(&item) + item.after.len() * (id.len() + 3);

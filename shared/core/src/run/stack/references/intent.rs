@@ -116,7 +116,7 @@ fn exposed_deletes_of_destroy(
     // `StackRecords::new` merges the resources of all nested stacks into one record. If the destroy cannot be planned,
     // it deletes nothing, and a later step reports the error.
     let record = StackRecords::new(key, records.clone()).record;
-    let mut steps = stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
+    let mut steps = stack_plan::destroy(key, &record, retained).map_or_default(|plan| plan.deletes);
     exposure.mark(&mut steps);
     DeletedResources::exposed(&steps, &record)
 }

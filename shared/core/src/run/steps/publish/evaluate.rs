@@ -107,7 +107,7 @@ impl Evaluation {
         }
 
         let imported_fingerprints = fingerprints_of_imported(plan, bound, record);
-        let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
+        let revision = bound.revision(plan.proxy.as_ref().map_or_default(|proxy| proxy.settings))?;
         Ok(Self {
             imported_fingerprints,
             is_rollback: bound.inputs.config.rollback_resources.is_some(),

@@ -89,7 +89,7 @@ fn own_items(state: &ResourceState, list_name: &str, desired_items: &[Value]) ->
 }
 
 fn items_of(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
+    list.as_array().map_or_default(Vec::as_slice)
 }
 
 /// Compares items of a shared list. Inline policies are identified by their names, and security group rules by their meaning.

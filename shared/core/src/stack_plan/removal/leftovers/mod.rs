@@ -207,7 +207,7 @@ fn may_need_new_resource(step: &Step) -> bool {
 /// Returns the `resource_key` of the resource of a step, or an empty text if the step has no recorded resource. The id
 /// of the step cannot be the key, because pending deletes are renumbered during a run.
 fn key_of_step(step: &Step) -> String {
-    step.before.as_ref().map(|state| resource_key(&step.address, state)).unwrap_or_default()
+    step.before.as_ref().map_or_default(|state| resource_key(&step.address, state))
 }
 
 /// Returns a text that identifies a recorded resource throughout a run: its address, and its `identity_of`. That is the

@@ -129,8 +129,7 @@ impl RuleChecker<'_> {
 
     /// Creates the error for a false assertion of the rule `name`.
     fn violation(&self, name: &str, description: Option<&Value>, at: &Path<'_>) -> Error {
-        let description =
-            description.and_then(Value::as_str).map(|text| format!(": {text}")).unwrap_or_default();
+        let description = description.and_then(Value::as_str).map_or_default(|text| format!(": {text}"));
         let names: Vec<String> = self.used_parameters.iter().map(|name| format!("`{name}`")).collect();
         let hint = if names.is_empty() {
             "correct the rule: it does not depend on any parameter".to_owned()

@@ -80,7 +80,7 @@ impl RunDisplay {
 
         let name = stack_name_without_region(stack);
         let resource = self.constructs.name(stack, &step.address);
-        let type_suffix = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+        let type_suffix = step.type_name.as_ref().map_or_default(|name| format!(" ({name})"));
         format!("{name}  working on {resource}{type_suffix}, which {outlook}")
     }
 
