@@ -24,6 +24,9 @@ jobs:
       # Only root can install these, so `.ci/run` would leave out their checks. The runner has Chromium.
       - if: matrix.job == 'rest'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends podman runc busybox-static
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - run: test "$(id -u)" != 0 && .ci/run ${{ matrix.job }}
 
@@ -36,5 +39,8 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.13"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: cargo xtask demo
       - run: cargo xtask test

@@ -23,6 +23,9 @@ jobs:
       - uses: actions/checkout@v4
       - if: github.ref_type == 'tag'
         run: infra/release.sh check "$GITHUB_REF_NAME"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: cargo xtask package --samples
       - run: python3 infra/smoke_test.py functions target/package
       - uses: actions/upload-artifact@v4
@@ -99,7 +102,7 @@ jobs:
           path: artifacts
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
           # npm refuses the provenance of a private repository.

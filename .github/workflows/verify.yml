@@ -23,6 +23,9 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: infra/verify.sh package
       - uses: actions/upload-artifact@v4
         with:

@@ -9,7 +9,7 @@ use cdkd_core::render::plan::{Remarks, markdown, page, report_in};
 use cdkd_core::stack_plan::Operation;
 use cdkd_core::stack_plan::view::StackView;
 use cdkd_offline::stack::OfflineStack;
-use cdkd_test_support::workspace;
+use cdkd_test_support::{node, workspace};
 use regex_lite::Regex;
 
 use crate::corpus::stacks_in;
@@ -24,7 +24,7 @@ fn synthesize_and_diff(folder: &Path) -> BTreeMap<String, String> {
     fs::create_dir_all(folder).unwrap();
     let packages =
         ["tests/apps", "tests/e2e/cdk"].map(|project| workspace::npm_packages_of(project).unwrap());
-    let output = isolated(&workspace::node_folder().unwrap().join("node"), folder)
+    let output = isolated(&node::program().unwrap(), folder)
         .arg(workspace::root().join(APP).join("diff.js"))
         .arg(folder)
         .env("NODE_PATH", env::join_paths(packages).unwrap())

@@ -9,7 +9,7 @@ use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::state::Record;
 use cdkd_offline::stack::OfflineStack;
-use cdkd_test_support::workspace;
+use cdkd_test_support::{node, workspace};
 use serde_json::{Value, json};
 
 use crate::corpus::stacks_in;
@@ -66,10 +66,7 @@ pub fn run(Arguments { corpus, edits, seed }: &Arguments) -> Result<(), String> 
             Err(_) => refused += 1,
         }
     }
-    let cdk = Cdk {
-        node: workspace::node_folder()?.join("node"),
-        packages: workspace::npm_packages_of("tests/e2e/cdk")?,
-    };
+    let cdk = Cdk { node: node::program()?, packages: workspace::npm_packages_of("tests/e2e/cdk")? };
     let mut compared = 0;
     let mut missed = Vec::new();
     for case in &cases {
@@ -93,7 +90,7 @@ pub fn run(Arguments { corpus, edits, seed }: &Arguments) -> Result<(), String> 
 }
 
 fn synthesize(script: &str, folder: &Path, argument: Option<&Value>) -> Result<(), String> {
-    let mut node = Command::new(workspace::node_folder()?.join("node"));
+    let mut node = Command::new(node::program()?);
     node.arg(workspace::root().join("tests/apps").join(script))
         .arg(folder)
         .args(argument.map(Value::to_string));
@@ -116,7 +113,7 @@ fn cases_of(
             |old| OfflineStack::from_selected(old)?.sample_record(),
         )?;
         let offline = OfflineStack::from_selected(stack)?;
-        let mut before = old.map(|old| templates(old, &record)).unwrap_or_default();
+        let mut before = old.map_or_default(|old| templates(old, &record));
         let plan = offline.plan(&record)?.shown;
         for (path, after) in templates(stack, &offline.sample_record()?) {
             let before = before.remove(&path).unwrap_or_else(|| json!({ "Resources": {} }));

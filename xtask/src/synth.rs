@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cdkd_test_support::cdk;
+use cdkd_test_support::{cdk, node};
 use serde_json::{Map, Value, json};
 
 /// Installs what `tests/apps/package-lock.json` pins and synthesizes every variant of every app.
@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 pub fn run() -> Result<(), String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().ok_or("xtask has no parent folder")?;
     let apps = root.join("tests/apps");
-    execute(Command::new("npm").arg("ci").current_dir(&apps))?;
+    execute(Command::new("npm").arg("ci").env("PATH", node::path_after(&[])?).current_dir(&apps))?;
     // `tests/apps/.npmrc` tells npm to leave these fields out.
     if read(&apps.join("package-lock.json"))?.contains("\"resolved\"") {
         return Err("`tests/apps/package-lock.json` names the registry of this machine (`resolved`)".into());
@@ -63,7 +63,7 @@ fn synthesize(app: &Path, output: &Path, variant: Value) -> Result<(), String> {
         context.extend(variant);
     }
     execute(
-        Command::new("node")
+        Command::new(node::program()?)
             .arg("app.js")
             .current_dir(app)
             .env("CDK_OUTDIR", output)
@@ -140,7 +140,7 @@ fn execute(command: &mut Command) -> Result<(), String> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("`{name}` ended with {status}")),
-        Err(error) => Err(format!("`{name}` did not start: {error} (Node.js 20 or newer is needed)")),
+        Err(error) => Err(format!("`{name}` did not start: {error}")),
     }
 }
 

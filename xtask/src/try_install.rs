@@ -1,11 +1,10 @@
 //! `cargo xtask try-install` uses cdkd as people get it: outside of the checkout, and with the programs of a published version.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, process};
 
-use cdkd_build::{Architecture, Package, distribution_archive, samples, workspace};
+use cdkd_build::{Architecture, Package, distribution_archive, node, samples, workspace};
 use cdkd_test_support::{Archive, LocalAws, Options};
 
 pub fn run() -> Result<(), String> {
@@ -23,18 +22,13 @@ pub fn run() -> Result<(), String> {
     install_and_deploy(&folder.join("cdkdctl/cdkdctl"), &[], &folder)?;
 
     println!("== From the npm packages");
-    let node = workspace::node_folder()?;
     let project = folder.join("package.json");
-    let tool =
-        |name: &str| node.join(format!("../lib/node_modules/npm/bin/{name}-cli.js")).display().to_string();
     fs::write(&project, "{}").map_err(|error| format!("{}: {error}", project.display()))?;
-    let mut npm = Command::new(node.join("node"));
-    npm.arg(tool("npm"))
-        .args(["install", "--offline", "--ignore-scripts", "--no-audit"])
-        .env("PATH", path_with_node()?);
+    let mut npm = Command::new("npm");
+    npm.args(["install", "--offline", "--ignore-scripts", "--no-audit"]).env("PATH", node::path_after(&[])?);
     let tarballs = fs::read_dir(workspace::target().join("npm")).map_err(|error| error.to_string())?;
     workspace::run(npm.args(tarballs.flatten().map(|file| file.path())).current_dir(&folder))?;
-    install_and_deploy(&node.join("node"), &[&tool("npx"), "--offline", "--no", "--", "cdkdctl"], &folder)?;
+    install_and_deploy(Path::new("npx"), &["--offline", "--no", "--", "cdkdctl"], &folder)?;
 
     println!("== With `cargo install --git`, from the last commit");
     let mut cargo = workspace::cargo();
@@ -57,12 +51,6 @@ fn foreign_target() -> PathBuf {
     workspace::target().join("try-install")
 }
 
-fn path_with_node() -> Result<OsString, String> {
-    let others = env::var_os("PATH").unwrap_or_default();
-    env::join_paths([workspace::node_folder()?].into_iter().chain(env::split_paths(&others)))
-        .map_err(|error| error.to_string())
-}
-
 /// The program starts `cdkdctl` if its first arguments are `launch`.
 fn install_and_deploy(program: &Path, launch: &[&str], folder: &Path) -> Result<(), String> {
     let aws = LocalAws::start(&Options { bare: true, ..Options::default() })?;
@@ -77,7 +65,7 @@ fn install_and_deploy(program: &Path, launch: &[&str], folder: &Path) -> Result<
         }
         workspace::run(
             command
-                .env("PATH", path_with_node()?)
+                .env("PATH", node::path_after(&[])?)
                 .args(launch)
                 .args(arguments)
                 .arg("--profile=")

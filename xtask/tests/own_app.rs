@@ -9,7 +9,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use cdkd_build::BUILT_PROGRAMS;
-use cdkd_test_support::{Archive, console, local_program, workspace};
+use cdkd_test_support::{Archive, console, local_program, node, workspace};
 use serde_json::{Value, json};
 
 /// A shell in a clone of the repository, with an emulator of its own.
@@ -44,9 +44,7 @@ impl Shell {
 
     /// Returns all that a command has printed, and whether it has succeeded.
     fn try_run(&self, line: &str) -> (String, bool) {
-        let node = workspace::node_folder().unwrap();
-        let path =
-            format!("{}/programs:{}:{}", self.folder.display(), node.display(), env::var("PATH").unwrap());
+        let path = node::path_after(&[&self.folder.join("programs")]).unwrap();
         let outside = format!("http://{}", self.outside.local_addr().unwrap());
 
         let mut shell = Command::new("/bin/sh");

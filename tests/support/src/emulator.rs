@@ -13,7 +13,7 @@ use http::Method;
 use crate::api::Api;
 use crate::error::{Error, Result};
 use crate::process::Process;
-use crate::{ACCOUNT, REGION, workspace};
+use crate::{ACCOUNT, REGION, node, workspace};
 
 /// How to start an [`Emulator`].
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl Emulator {
             .current_dir(folder)
             // Functions inherit the environment of the emulator, so it must not contain anything of the caller's.
             .env_clear()
-            .env("PATH", std::env::var_os("PATH").unwrap_or_default())
+            .env("PATH", node::path_after(&[])?)
             .env("HOME", folder.join("home"))
             .env("LANG", "C.UTF-8")
             .env("PYTHONPYCACHEPREFIX", workspace::python_cache())

@@ -5,13 +5,13 @@ use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, thread};
 
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use serde_json::{Value, json};
 
-use crate::{LocalAws, local_program, workspace};
+use crate::{LocalAws, local_program, node, workspace};
 
 type Result<T> = std::result::Result<T, String>;
 
@@ -126,12 +126,7 @@ impl<'a> InitApp<'a> {
     /// Returns a command in the folder of the app, which calls nothing but the emulator.
     fn command(&self, program: &Path) -> Result<Command> {
         let mut command = self.aws.api().cdkdctl_at(program);
-        let path = format!(
-            "{}:{}:{}",
-            self.launchers()?.display(),
-            workspace::node_folder()?.display(),
-            env::var("PATH").unwrap_or_default()
-        );
+        let path = node::path_after(&[])?;
         command.current_dir(&self.folder).env("PATH", path).env("HOME", &self.temporary);
         command
             .env("TMPDIR", &self.temporary)
@@ -148,18 +143,6 @@ impl<'a> InitApp<'a> {
             command.env(name, "true");
         }
         Ok(command)
-    }
-
-    /// Returns a folder with `npx`. The one beside the `node` of the Python environment is a copy that does not find its files.
-    fn launchers(&self) -> Result<&Path> {
-        let link = self.temporary.join("npx");
-        if !link.exists() {
-            let npx = workspace::node_folder()?.join("../lib/node_modules/npm/bin/npx-cli.js");
-            let script = format!("#!/bin/sh\nexec node '{}' \"$@\"\n", npx.display());
-            let files = crate::Archive::default().executable("npx", script.into_bytes());
-            files.unpack(&self.temporary).map_err(|error| error.to_string())?;
-        }
-        Ok(&self.temporary)
     }
 
     /// Starts a command that runs until it is interrupted.

@@ -43,7 +43,7 @@ mod xml;
 
 pub use api::{Api, Json, Query, Response};
 pub use cdkd_archive::Archive;
-pub use cdkd_build::{FUNCTIONS, Package, build_tool, local_program, workspace};
+pub use cdkd_build::{FUNCTIONS, Package, build_tool, local_program, node, workspace};
 pub use cdkd_fault_proxy::LogEntry;
 pub use emulator::{Emulator, EmulatorOptions, free_port};
 pub use error::{Error, Result};

@@ -4,6 +4,7 @@
 mod archive;
 pub mod check;
 mod lambda;
+pub mod node;
 mod npm;
 mod package;
 pub mod package_command;

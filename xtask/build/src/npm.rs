@@ -25,7 +25,7 @@ pub fn npm_tarballs(program: &Path, package: &Path, out: &Path) -> Result<[PathB
     let optional: Value = PLATFORMS.iter().map(|platform| (format!("cdkdctl-{platform}"), VERSION)).collect();
     let launcher = json!({
         "name": "cdkdctl", "description": "Deploys AWS CDK apps with the cdkd in your AWS account", "bin": { "cdkdctl": "cdkdctl.js" },
-        "dependencies": { "cdkdctl-functions": VERSION }, "optionalDependencies": optional,
+        "engines": { "node": ">=26" }, "dependencies": { "cdkdctl-functions": VERSION }, "optionalDependencies": optional,
     });
     let binary = json!({ "name": format!("cdkdctl-{os}-{cpu}"), "description": "cdkdctl for one platform", "os": [os], "cpu": [cpu] });
     let functions = json!({ "name": "cdkdctl-functions", "description": "What `cdkdctl install` installs in an account" });

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::{env, fs, thread};
 
 use cdkd_e2e::World;
-use cdkd_test_support::{Api, Json, Options, Package, local_program, workspace};
+use cdkd_test_support::{Api, Json, Options, Package, local_program, node, workspace};
 use serde_json::{Value, json};
 
 struct Tool {
@@ -55,9 +55,8 @@ impl Tool {
         )
         .unwrap();
 
-        let path = format!("{}:{}", workspace::node_folder().unwrap().display(), env::var("PATH").unwrap());
         let variables = [
-            ("PATH", path.into()),
+            ("PATH", node::path_after(&[]).unwrap().into()),
             ("NODE_PATH", workspace::npm_packages().unwrap()),
             ("HOME", folder.clone()),
             ("AWS_SHARED_CREDENTIALS_FILE", folder.join("profiles")),

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use cdkd_e2e::{World, has_secret};
-use cdkd_test_support::{ACCOUNT, Json, Options, workspace};
+use cdkd_test_support::{ACCOUNT, Json, Options, node, workspace};
 use serde_json::{Value, json};
 
 const SECRET: &str = "Tr0ub4dor-local";
@@ -24,7 +24,7 @@ impl<'w> Project<'w> {
     fn new(world: &'w World, stack: &str, busybox: Option<&str>) -> Self {
         world.change_settings(&json!({ "s3_settling": 0 }));
         let folder = world.aws.folder().join(stack);
-        let mut node = Command::new(workspace::node_folder().unwrap().join("node"));
+        let mut node = Command::new(node::program().unwrap());
         node.arg(workspace::root().join("tests/apps/local/synthesize.js")).arg(&folder).args(busybox);
         workspace::run(node.env("NODE_PATH", workspace::npm_packages().unwrap())).unwrap();
         let secret = json!({ "Name": stack, "SecretString": json!({ "token": SECRET }).to_string() });
@@ -35,9 +35,7 @@ impl<'w> Project<'w> {
 
     fn command(&self, line: &str) -> Command {
         let mut command = self.world.aws.api().cdkdctl().unwrap();
-        let others = env::var_os("PATH").unwrap();
-        let folders = [workspace::node_folder().unwrap()].into_iter().chain(env::split_paths(&others));
-        command.env("PATH", env::join_paths(folders).unwrap()).env("CDK_DOCKER", self.folder.join("docker"));
+        command.env("PATH", node::path_after(&[]).unwrap()).env("CDK_DOCKER", self.folder.join("docker"));
         command.env("AWS_ENDPOINT_URL", self.world.aws.fault_proxy().url());
         command.env("CDK_APP", "cdk.out").current_dir(&self.folder).args(line.split(' '));
         command

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use cdkd_e2e::{App, QUEUE, Stack, World, import, setting};
 use cdkd_test_support::settings_secret::Settings;
-use cdkd_test_support::{ACCOUNT, Options, REGION, workspace};
+use cdkd_test_support::{ACCOUNT, Options, REGION, node, workspace};
 use serde_json::{Map, Value, json};
 
 use crate::command_line::command::{folder, run, text};
@@ -32,7 +32,7 @@ fn the_pages_of_a_real_app_name_its_constructs() {
     world.aws.api().create_bucket(&format!("cdk-hnb659fds-assets-{ACCOUNT}-{REGION}")).unwrap();
     Settings::initial("Dev-Data", "Orders").create(world.aws.api()).unwrap();
     let commits = world.aws.folder().join("commits");
-    let mut node = Command::new(workspace::node_folder().unwrap().join("node"));
+    let mut node = Command::new(node::program().unwrap());
     node.arg(workspace::root().join("tests/apps/changing/synthesize.js")).arg(&commits);
     node.arg(json!({ "listed": [["new-code", "add-route", "grant-write", "add-table@Dev", "remove-bucket@Dev", "move-table@Dev"]] }).to_string());
     assert!(node.env("NODE_PATH", workspace::npm_packages().unwrap()).output().unwrap().status.success());

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
 use cdkd_e2e::{Gate, World, world};
 use cdkd_fault_proxy::{FaultRule, When};
-use cdkd_test_support::workspace;
+use cdkd_test_support::{node, workspace};
 use serde_json::json;
 
 use crate::command_line::command::{Said, command_in};
@@ -41,11 +41,10 @@ impl<'w> Project<'w> {
     fn run(&self, line: &str) -> (Said, String) {
         let log = self.folder.join("log");
         fs::write(&log, "").unwrap();
-        let path = std::env::var("PATH").unwrap();
         let mut command = self.world.aws.api().cdkdctl().unwrap();
         command
             .current_dir(&self.folder)
-            .env("PATH", format!("{}:{path}", workspace::node_folder().unwrap().display()))
+            .env("PATH", node::path_after(&[]).unwrap())
             .env("AWS_ENDPOINT_URL", self.world.aws.fault_proxy().url())
             .env("NODE_PATH", workspace::npm_packages().unwrap())
             .env("XDG_CACHE_HOME", self.folder.join("cache"))

@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command;
 
 use cdkd_e2e::World;
-use cdkd_test_support::{Json, Options, workspace};
+use cdkd_test_support::{Json, Options, node, workspace};
 use serde_json::json;
 
 use crate::command_line::command::{run, text};
@@ -30,7 +30,7 @@ fn account() -> World {
 /// Returns the folder of the assembly.
 fn synthesize(world: &World, stack: &str, round: &str) -> String {
     let folder = world.aws.folder().join(round);
-    let mut node = Command::new(workspace::node_folder().unwrap().join("node"));
+    let mut node = Command::new(node::program().unwrap());
     node.args(["--eval", include_str!("../../cdk/handlers.js")])
         .env("NODE_PATH", workspace::npm_packages().unwrap());
     node.envs([

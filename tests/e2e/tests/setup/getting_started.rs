@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use cdkd_e2e::World;
-use cdkd_test_support::{Archive, Json, Options, console, local_program, workspace};
+use cdkd_test_support::{Archive, Json, Options, console, local_program, node, workspace};
 use serde_json::json;
 
 /// A shell in which a reader types the commands.
@@ -37,8 +37,7 @@ impl<'w> Shell<'w> {
             self.folder.push(folder);
             return String::new();
         }
-        let node = workspace::node_folder().unwrap();
-        let path = format!("{}:{}:{}", self.programs.display(), node.display(), env::var("PATH").unwrap());
+        let path = node::path_after(&[&self.programs]).unwrap();
         let mut shell = self.world.aws.api().cdkdctl_at(Path::new("/bin/sh"));
         shell.args(["-c", &format!("{line} 2>&1")]).current_dir(&self.folder).env("PATH", path);
         shell.env("CDK_HOME", self.programs.join("home")).env("CDK_NOTICES", "false");

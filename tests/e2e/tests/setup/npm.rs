@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use cdkd_build::{Package, local_program, npm_tarballs};
 use cdkd_e2e::{App, Stack, setting};
-use cdkd_test_support::{LocalAws, Options, workspace};
+use cdkd_test_support::{LocalAws, Options, node, workspace};
 use serde_json::json;
 
 #[test]
@@ -22,15 +22,9 @@ fn npx_installs_cdkd_and_deploys_an_app() {
     let app = App::from(Stack::with("Launched", &json!({ "P": setting(&json!("live")) })));
     fs::write(project.join("app.zip"), app.zip()).unwrap();
 
-    let node = workspace::node_folder().unwrap();
     let run = |program: &str, arguments: &[&str]| {
-        let mut command = aws.api().cdkdctl_at(&node.join("node"));
-        let others = env::var_os("PATH").unwrap();
-        command.env(
-            "PATH",
-            env::join_paths([node.clone()].into_iter().chain(env::split_paths(&others))).unwrap(),
-        );
-        command.arg(node.join(format!("../lib/node_modules/npm/bin/{program}-cli.js"))).arg("--offline");
+        let mut command = aws.api().cdkdctl_at(Path::new(program));
+        command.env("PATH", node::path_after(&[]).unwrap()).arg("--offline");
         command
             .env("npm_config_cache", aws.folder().join("cache"))
             .args(arguments)
@@ -62,7 +56,7 @@ fn npx_installs_cdkd_and_deploys_an_app() {
 fn the_program_gets_one_interrupt_with_and_without_a_terminal() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("launcher-{}", std::process::id()));
     let modules = folder.join("node_modules");
-    let node = workspace::node_folder().unwrap().join("node");
+    let node = node::program().unwrap();
     let platform =
         Command::new(&node).args(["-p", "`${process.platform}-${process.arch}`"]).output().unwrap();
     let package = format!("cdkdctl-{}", String::from_utf8_lossy(&platform.stdout).trim());

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::{Map, Value, json};
 
 use crate::check::{Check, Outcome};
-use crate::workspace;
+use crate::{node, workspace};
 
 /// Runs the tests of the emulator. Without a name, also lints the templates, the state machines and the JavaScript.
 pub(super) fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
@@ -41,7 +41,7 @@ pub(super) fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
 /// Returns the linter for all JavaScript and TypeScript, and the type check of the scripts that have annotations.
 fn checks_of_javascript() -> Result<[Check; 2], String> {
     let packages = workspace::npm_packages_of("tests/typescript/tsx")?;
-    let node = workspace::node_folder()?.join("node");
+    let node = node::program()?;
     let tool = |name: &str, program: &str, arguments: &[&str]| {
         let mut command = Command::new(&node);
         command.arg(packages.join(".bin").join(program)).args(arguments).current_dir(workspace::root());

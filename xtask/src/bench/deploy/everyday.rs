@@ -5,7 +5,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use cdkd_core::digest::Digest;
-use cdkd_test_support::{Json, LocalAws, Options, workspace};
+use cdkd_test_support::{Json, LocalAws, Options, node, workspace};
 use serde_json::{Value, json};
 
 use super::change::{cdk_command, install_cdk};
@@ -118,7 +118,7 @@ fn going_back(aws: &LocalAws, folder: &Path, seconds: f64) -> Result<Row, String
 }
 
 fn synthesize(folder: &Path) -> Result<(), String> {
-    let mut node = Command::new(workspace::node_folder()?.join("node"));
+    let mut node = Command::new(node::program()?);
     node.arg(workspace::root().join("tests/apps/everyday/synthesize.js")).arg(folder);
     node.args([&DEPLOYS.to_string(), "Cdkd", "Cdk"]).env("NODE_PATH", workspace::npm_packages()?);
     workspace::run(&mut node)

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, thread};
 
-use cdkd_test_support::{Archive, LocalAws, Options, workspace};
+use cdkd_test_support::{Archive, LocalAws, Options, node, workspace};
 use serde_json::{Value, json};
 
 use super::critical_path::{Durations, IAM_DELAY, Start};
@@ -63,7 +63,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
 }
 
 fn synthesize(folder: &Path) -> Result<(), String> {
-    let mut node = Command::new(workspace::node_folder()?.join("node"));
+    let mut node = Command::new(node::program()?);
     node.arg(workspace::root().join("tests/apps/layered/synthesize.js")).arg(folder);
     workspace::run(node.args([EARLY, WHOLE]).env("NODE_PATH", workspace::npm_packages()?))
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use cdkd_test_support::workspace;
+use cdkd_test_support::{node, workspace};
 use serde_json::json;
 
 use super::change::SLOWDOWN;
@@ -200,7 +200,7 @@ fn time_edit(
 
 /// Writes the assemblies of one kind of app in `tests/apps/week`, for each of these stacks.
 pub(super) fn synthesize(kind: &str, folder: &Path, stacks: &[&str]) -> Result<(), String> {
-    let mut node = Command::new(workspace::node_folder()?.join("node"));
+    let mut node = Command::new(node::program()?);
     node.arg(workspace::root().join("tests/apps/week/synthesize.js")).arg(kind).arg(folder);
     node.args(stacks).env("NODE_PATH", workspace::npm_packages()?);
     workspace::run(&mut node)
