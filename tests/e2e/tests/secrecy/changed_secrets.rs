@@ -1,12 +1,11 @@
 //! Secrets whose values change between deploys, or through one.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Handler, PARAMETER, Stack, says, setting, success, world, world_of_cloud_control};
 use cdkd_test_support::Json;
 use serde_json::json;
 
 use crate::command_line::command::{folder, run, text};
+use crate::deploys::turns::wait_until;
 
 #[test]
 fn a_rotated_secret_arrives_with_the_update_of_another_property() {
@@ -93,15 +92,19 @@ fn a_rollback_returns_to_the_key_that_somebody_has_given_a_secret_by_hand() {
     let secret = world.physical_id("KeyedByHand", "S");
     let request =
         json!({ "TypeName": "AWS::SecretsManager::Secret", "Identifier": secret, "PatchDocument": patch });
-    api.json(Json::CloudControl, "UpdateResource", &request).unwrap();
+    let current_key = || {
+        api.json(Json::SecretsManager, "DescribeSecret", &json!({ "SecretId": secret })).unwrap()["KmsKeyId"]
+            .take()
+    };
+    // AWS does not find a new key at once, so the first tries may fail.
+    wait_until("the secret has the key", || {
+        api.json(Json::CloudControl, "UpdateResource", &request).is_ok() && current_key() == *by_hand
+    });
 
     for key in [&by_hand, &other] {
         let failure = world.try_deploy(app(Some(key))).refused("SecretNotFound");
         assert_eq!(failure["details"]["outcome"], "rolledBack", "{failure}");
-
-        let described =
-            api.json(Json::SecretsManager, "DescribeSecret", &json!({ "SecretId": secret })).unwrap();
-        assert_eq!(described["KmsKeyId"], *by_hand);
+        assert_eq!(current_key(), *by_hand);
     }
 }
 
