@@ -10,7 +10,7 @@ use std::time::Duration;
 use cdkd_aws::assets::image_builder::{Build, BuildStatus, ImageBuilder, ImageToBuild, last_error_line};
 use cdkd_aws::assets::images::registry_host;
 use cdkd_aws::{Invocation, system};
-use cdkd_core::assembly::manifests::asset_manifest::{ImageBuild, Packaging};
+use cdkd_core::assembly::manifests::asset_manifest::{ImageBuild, Packaging, Symlinks};
 use cdkd_core::assets::collect::File;
 use cdkd_core::assets::image_build::build_input;
 use cdkd_core::assets::images::Image;
@@ -142,6 +142,7 @@ impl<'a> Builds<'a> {
             name: image.title.clone(),
             path: source.folder.clone(),
             packaging: Packaging::Zip,
+            symlinks: Symlinks::default(),
             bucket: self.publishing.invocation.settings.runs_bucket.clone(),
             key: build_context_key(self.publishing.invocation, image),
             role_account: None,

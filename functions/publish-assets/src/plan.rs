@@ -39,7 +39,9 @@ impl Publishing<'_> {
     pub(crate) fn plan_files<'f>(&'f self, files: &'f [File], execution: &str) -> Vec<Job<'f>> {
         let mut jobs = Vec::new();
         for file in files {
-            match plan_job(self.assembly, file, execution, FileTree::files_below) {
+            match plan_job(self.assembly, file, execution, |tree, folder| {
+                tree.files_below(folder, file.symlinks)
+            }) {
                 Ok(job) => jobs.push(job),
                 Err(error) => self.mark_failed(address(file), error.detail("asset", file.name.as_str())),
             }

@@ -15,6 +15,7 @@ mod archive;
 mod files;
 mod multipart;
 mod parts;
+mod symlinks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -16,6 +16,7 @@ use cdkd_core::json::to_utf8;
 use serde_json::Value;
 
 use super::asset_in;
+use super::symlinks::ConfinedAssets;
 use crate::error::{Error, Result};
 use crate::package::unusable;
 
@@ -35,7 +36,8 @@ pub(super) fn to_upload(folder: &Path, wanted_manifests: Option<&BTreeSet<String
     // The first walk enters no asset, and only finds the asset manifests.
     let no_asset_is_used = |_: &str| false;
     let mut manifests = Vec::new();
-    for (assembly_path, (local_path, _)) in walk(folder, &no_asset_is_used, &[])? {
+    for (assembly_path, (local_path, _)) in walk(folder, &no_asset_is_used, &[], &ConfinedAssets::default())?
+    {
         let is_wanted_manifest = match wanted_manifests {
             Some(wanted) => wanted.contains(&assembly_path),
             None => assembly_path.ends_with(".assets.json"),
@@ -47,13 +49,17 @@ pub(super) fn to_upload(folder: &Path, wanted_manifests: Option<&BTreeSet<String
         }
     }
 
-    let image_contexts: Vec<String> = manifests
-        .iter()
-        .flat_map(|manifest| build_contexts(&manifest.assembly_path, &manifest.text))
-        .collect();
+    let mut image_contexts = Vec::new();
+    let mut confined = ConfinedAssets::default();
+    for manifest in &manifests {
+        let document: Value = serde_json::from_str(&manifest.text).unwrap_or_default();
+        image_contexts.extend(build_contexts(&manifest.assembly_path, &document));
+        confined.add(&manifest.assembly_path, &document);
+    }
+
     // An asset counts as used if its name occurs anywhere in the text of a manifest.
     let is_asset_used = |asset: &str| manifests.iter().any(|manifest| manifest.text.contains(asset));
-    walk(folder, &is_asset_used, &image_contexts)
+    walk(folder, &is_asset_used, &image_contexts, &confined)
 }
 
 /// Whether CDK gives this name to an asset, or to what remains of bundling or publishing one.
@@ -63,15 +69,21 @@ fn is_asset_or_its_remains(name: &str) -> bool {
 
 /// Lists the files below a folder. It enters only the assets for which `is_asset_used` is true.
 /// `image_contexts` are the folders of image builds.
-fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[String]) -> Result<Files> {
+fn walk(
+    root: &Path,
+    is_asset_used: &dyn Fn(&str) -> bool,
+    image_contexts: &[String],
+    confined: &ConfinedAssets,
+) -> Result<Files> {
     let mut files = Files::new();
     let mut asset_folders = Vec::new();
     let mut counts = FileCounts::default();
 
-    // Each folder to visit has its path in the assembly, with a slash at its end, and its path on this machine.
-    let mut folders_to_visit = vec![(String::new(), root.to_path_buf())];
+    // Each folder to visit has its path in the assembly, with a slash at its end, its path on this machine, and whether
+    // a link has led to it.
+    let mut folders_to_visit = vec![(String::new(), root.to_path_buf(), false)];
 
-    while let Some((assembly_prefix, local_folder)) = folders_to_visit.pop() {
+    while let Some((assembly_prefix, local_folder, is_folder_linked)) = folders_to_visit.pop() {
         let is_in_asset = asset_in(&assembly_prefix).is_some();
         let is_in_image_context = image_contexts.iter().any(|context| assembly_prefix.starts_with(context));
         let mut entries =
@@ -98,6 +110,7 @@ fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[Str
             if !file_type.is_dir() {
                 counts.add(&assembly_path)?;
             }
+            let is_linked = is_folder_linked || file_type.is_symlink();
             if file_type.is_symlink() && !is_in_image_context {
                 // A link is replaced by its target. It is skipped if it is broken, or is part of a cycle that the
                 // system has stopped following.
@@ -109,8 +122,11 @@ fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[Str
                 if is_asset_root {
                     asset_folders.push((format!("{assembly_path}/"), local_path.clone()));
                 }
-                folders_to_visit.push((assembly_path + "/", local_path));
+                folders_to_visit.push((assembly_path + "/", local_path, is_linked));
             } else if file_type.is_file() || file_type.is_symlink() {
+                if is_linked && file_type.is_file() {
+                    confined.check(root, &assembly_path)?;
+                }
                 files.insert(assembly_path, (local_path, file_type.is_symlink().then_some(LINK)));
             }
         }
@@ -161,8 +177,7 @@ impl FileCounts {
 }
 
 /// Returns the folders from which an asset manifest builds images, each with a slash at its end.
-fn build_contexts(manifest_path: &str, manifest: &str) -> Vec<String> {
-    let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
+fn build_contexts(manifest_path: &str, manifest: &Value) -> Vec<String> {
     let images = manifest["dockerImages"].as_object().into_iter().flat_map(|images| images.values());
     let folders = images.filter_map(|image| image["source"]["directory"].as_str());
     // A folder is relative to its manifest, like the target of a link.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::published::is_content_addressed;
 use crate::arn::Arn;
-use crate::assembly::manifests::asset_manifest::{AssetManifest, FileSource, Packaging};
+use crate::assembly::manifests::asset_manifest::{AssetManifest, FileSource, Packaging, Symlinks};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::Account;
 use crate::next_command::NextCommand;
@@ -29,6 +29,8 @@ pub struct File {
     /// The canonical path in the assembly.
     pub path: String,
     pub packaging: Packaging,
+    #[serde(default, skip_serializing_if = "Symlinks::is_follow_all")]
+    pub symlinks: Symlinks,
     pub bucket: String,
     pub key: String,
     /// The account of the role with which the CDK CLI would publish the file, if the manifest names one. cdkd
@@ -59,9 +61,9 @@ pub fn collect(
 
     for manifest in manifests {
         for (id, file) in &manifest.files {
-            let (path, packaging) = match &file.source {
+            let (path, packaging, symlinks) = match &file.source {
                 FileSource::Path { path, .. } if template_paths.contains(path) => continue,
-                FileSource::Path { path, packaging } => (path, *packaging),
+                FileSource::Path { path, packaging, symlinks } => (path, *packaging, *symlinks),
                 FileSource::Executable(_) => {
                     errors.push(created_by_command(file.display_name.as_deref().unwrap_or(id)));
                     continue;
@@ -80,6 +82,7 @@ pub fn collect(
                     name: file.display_name.clone().unwrap_or_else(|| path.clone()),
                     path: path.clone(),
                     packaging,
+                    symlinks,
                     bucket,
                     key,
                     role_account: role_account.map(str::to_owned),
@@ -378,6 +381,7 @@ mod tests {
             name: "Fn/Code".into(),
             path: "a".into(),
             packaging: Packaging::Zip,
+            symlinks: Symlinks::FollowAll,
             bucket: bucket.into(),
             key: "k".into(),
             role_account: role.and_then(account_of_role).map(str::to_owned),

@@ -2,8 +2,8 @@
 //!
 //! As in `cdk-assets`, the archive of an asset contains only files. A link is replaced by the file to which
 //! it leads, or by all files of the folder to which it leads. A link that leads nowhere is left out, and a cycle
-//! is followed as far as Linux follows it. A link may lead to any place in the assembly, but not out of it. The
-//! context of an image build keeps its links and empty folders, as Docker does.
+//! is followed as far as Linux follows it. A link may lead to any place in the assembly, unless the asset's manifest
+//! confines it to the asset. The context of an image build keeps its links and empty folders, as Docker does.
 //!
 //! The function `publish-assets` adds the entries of the assembly to a [`FileTree`], and then looks up the folder of an
 //! asset and lists its files. `T` is whatever the function needs to read a file, such as its entry in a zip.
@@ -11,11 +11,13 @@
 //! A link is added twice. `add_link` stores its target, so that `find` and `files_below` can follow the link.
 //! `add_link_or_folder_entry` stores its `T`, so that `context_below` can pass the link itself to an image build.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::assembly::archive::parts::is_within;
 use crate::assembly::archive::path::link_target;
 use crate::assembly::limits::MAX_ENTRIES;
+use crate::assembly::manifests::asset_manifest::{Symlinks, external_symlink};
 use crate::error::{Code, Error, Result};
 
 /// How many links may be followed to reach one file. Linux follows 40 too.
@@ -98,31 +100,39 @@ impl<T> FileTree<T> {
     /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly.
     pub fn find(&self, path: &str) -> Result<FileTreeEntry<'_, T>> {
         let mut links_followed = 0;
-        self.find_counting_links(path, &mut links_followed)
+        Ok(match self.follow_links(path, &mut links_followed)? {
+            Some(resolved) => self.entry_at(&resolved),
+            None => FileTreeEntry::Nothing,
+        })
     }
 
-    /// Does the same as [`Self::find`], and counts the links that it follows in `links_followed`.
-    fn find_counting_links(&self, path: &str, links_followed: &mut usize) -> Result<FileTreeEntry<'_, T>> {
+    /// Returns the object at a path without links.
+    fn entry_at(&self, path: &str) -> FileTreeEntry<'_, T> {
+        match self.nodes.get(path) {
+            Some(Node::File(file)) => FileTreeEntry::File(file),
+            _ if self.is_folder(path) => FileTreeEntry::Folder(path.to_owned()),
+            _ => FileTreeEntry::Nothing,
+        }
+    }
+
+    /// Returns a path without links for the same place, and counts the links that it follows in `links_followed`.
+    /// Returns `None` if the path leads through a file, or through too many links.
+    fn follow_links(&self, path: &str, links_followed: &mut usize) -> Result<Option<String>> {
         // The part of the path that has been resolved, and the part that has not.
         let mut resolved = String::new();
         let mut remaining = path.to_owned();
         loop {
             let (segment, rest) = remaining.split_once('/').unwrap_or((remaining.as_str(), ""));
             if segment.is_empty() {
-                return Ok(if self.is_folder(&resolved) {
-                    FileTreeEntry::Folder(resolved)
-                } else {
-                    FileTreeEntry::Nothing
-                });
+                return Ok(Some(resolved));
             }
             let current_path = join_paths(&resolved, segment);
             match self.nodes.get(&current_path) {
-                Some(Node::File(file)) if rest.is_empty() => return Ok(FileTreeEntry::File(file)),
-                Some(Node::File(_)) => return Ok(FileTreeEntry::Nothing),
+                Some(Node::File(_)) => return Ok(rest.is_empty().then_some(current_path)),
                 Some(Node::Link(raw_target)) => {
                     *links_followed += 1;
                     if *links_followed > MAX_LINKS {
-                        return Ok(FileTreeEntry::Nothing);
+                        return Ok(None);
                     }
 
                     // `link_target` returns a path from the root of the assembly, so the walk starts again there. For
@@ -131,7 +141,7 @@ impl<T> FileTree<T> {
                     remaining = join_paths(&target, rest);
                     resolved = String::new();
                 }
-                // The segment is a folder, or does not exist. The end of the walk tells which.
+                // The segment is a folder, or does not exist.
                 None => {
                     resolved = current_path;
                     remaining = rest.to_owned();
@@ -141,15 +151,16 @@ impl<T> FileTree<T> {
     }
 
     /// Returns all files below a folder, with their paths relative to it and sorted by bytes. Links are
-    /// followed. `folder` is a path that [`FileTreeEntry::Folder`] contains.
+    /// followed. `asset_folder` is a path that [`FileTreeEntry::Folder`] contains.
     ///
-    /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly, and with `AssemblyTooLarge` if there are
-    /// more files and links than an assembly may have. Each counts once for every path that leads to it.
-    pub fn files_below(&self, folder: &str) -> Result<Vec<(String, &T)>> {
+    /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly or further than `symlinks` allows, and with
+    /// `AssemblyTooLarge` if there are more files and links than an assembly may have. Each counts once for every
+    /// path that leads to it.
+    pub fn files_below(&self, asset_folder: &str, symlinks: Symlinks) -> Result<Vec<(String, &T)>> {
         let mut files_by_name = BTreeMap::new();
         let mut visited_count = 0;
         let mut folders_to_visit = vec![FolderToVisit {
-            folder: folder.to_owned(),
+            folder: asset_folder.to_owned(),
             path_in_archive: String::new(),
             links_followed: 0,
         }];
@@ -170,12 +181,18 @@ impl<T> FileTree<T> {
                 // Each path counts its own links, beginning with those that have led to the folder. A cycle of links
                 // therefore ends at `MAX_LINKS`.
                 let mut links_on_path = links_followed;
-                let entry = match node {
-                    Node::File(file) => FileTreeEntry::File(file),
-                    Node::Link(_) => self.find_counting_links(path, &mut links_on_path)?,
+                let (entry, real_path) = match node {
+                    Node::File(file) => (FileTreeEntry::File(file), Cow::from(path)),
+                    Node::Link(_) => match self.follow_links(path, &mut links_on_path)? {
+                        Some(target) => (self.entry_at(&target), target.into()),
+                        None => continue,
+                    },
                 };
                 match entry {
                     FileTreeEntry::File(file) => {
+                        if !symlinks.is_follow_all() && !is_within(&real_path, asset_folder) {
+                            return Err(external_symlink(&format!("{asset_folder}{name}")));
+                        }
                         files_by_name.insert(name_in_archive(&name), file);
                     }
                     FileTreeEntry::Folder(target) => {
@@ -289,7 +306,7 @@ mod tests {
 
     fn files(lines: &[&'static str], folder: &str) -> Result<String> {
         let tree = tree(lines);
-        let files = tree.files_below(folder)?;
+        let files = tree.files_below(folder, Symlinks::FollowAll)?;
         let shown = |(name, file): &(String, &&str)| {
             let plain = format!("{folder}/{name}");
             if plain == **file { name.clone() } else { format!("{name}={file}") }
@@ -326,6 +343,22 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_asset_can_refuse_files_from_outside_its_folder() {
+        let table: &[(&[&str], Option<&str>)] = &[
+            (&["x/a", "x/l -> a", "x/d/b", "x/m -> ../x/d"], None),
+            // Only the place of a file counts, as in `cdk-assets`.
+            (&["x/a", "x/l -> ../y/back", "y/back -> ../x/a"], None),
+            (&["x/a", "x/l -> ../nowhere"], None),
+            (&["x/l -> ../y/a", "y/a"], Some("x/l")),
+            (&["x/d/l -> ../../xx", "xx/a"], Some("x/d/l/a")),
+        ];
+        for (lines, refused) in table {
+            let error = tree(lines).files_below("x", Symlinks::FollowInternalRejectExternal).err();
+            assert_eq!(error, refused.map(external_symlink), "{lines:?}");
+        }
+    }
+
     /// The expected names are those in the zips that `cdk-assets` makes of these trees on Linux.
     #[test]
     fn odd_trees_have_the_files_that_cdk_publishes() {
@@ -337,7 +370,7 @@ mod tests {
         for (lines, expected) in table {
             assert_eq!(files(lines, "x").as_deref(), Ok(*expected), "{lines:?}");
         }
-        let count = |lines: &[&'static str]| tree(lines).files_below("x").unwrap().len();
+        let count = |lines: &[&'static str]| tree(lines).files_below("x", Symlinks::FollowAll).unwrap().len();
         assert_eq!((count(&["x/a", "x/l -> ."]), count(&["x/a", "x/l -> .", "x/m -> a"])), (41, 81));
     }
 
@@ -357,7 +390,7 @@ mod tests {
             }
         }
         tree.add_file("y/10/a".to_owned(), "");
-        assert_eq!(tree.files_below("x").unwrap_err().code(), Code::AssemblyTooLarge);
+        assert_eq!(tree.files_below("x", Symlinks::FollowAll).unwrap_err().code(), Code::AssemblyTooLarge);
     }
 
     #[test]

@@ -230,8 +230,8 @@ fn code_of_asset(app: &App<'_>, location: &Node) -> Option<SourceOfCode> {
     let s3_key = field(location, "S3Key").as_plain()?;
     // `Packaging` says what publishing does: `Zip` packs a folder, and `File` uploads a file that is already a zip.
     match &find_file_asset(app, s3_key)?.source {
-        FileSource::Path { path, packaging: Packaging::Zip } => Some(SourceOfCode::Folder(path.clone())),
-        FileSource::Path { path, packaging: Packaging::File } => Some(SourceOfCode::Zip(path.clone())),
+        FileSource::Path { path, packaging: Packaging::Zip, .. } => Some(SourceOfCode::Folder(path.clone())),
+        FileSource::Path { path, packaging: Packaging::File, .. } => Some(SourceOfCode::Zip(path.clone())),
         FileSource::Executable(_) => None,
     }
 }

@@ -1,10 +1,9 @@
 //! `cdkdctl` sends and stores only what has changed.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
 use cdkd_e2e::{App, Stack, World, setting, world};
 use cdkd_fault_proxy::FaultRule;
+use cdkd_test_support::Archive;
 use serde_json::json;
 
 use crate::command_line::command::{Said, folder, text};
@@ -196,4 +195,57 @@ fn odd_file_trees_are_published_as_cdk_publishes_them() {
         ["12:30 \u{fc}.txt", "d/C:x", "e/f", "t\tb", "Icon"].map(has),
         [true, true, true, true, false]
     );
+}
+
+#[test]
+fn an_asset_that_rejects_external_symlinks_publishes_no_file_from_outside() {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    let world = world();
+    let api = world.aws.api();
+    let bucket = "cdk-hnb659fds-assets-123456789012-us-east-1";
+    let _exists = api.create_bucket(bucket);
+    let key = format!("{:064x}.zip", 0x0c0f_0000);
+    let source = json!({ "path": "asset.confined", "packaging": "zip", "symlinks": "FOLLOW_INTERNAL_REJECT_EXTERNAL" });
+    let asset =
+        json!({ "source": source, "destinations": { "here": { "bucketName": bucket, "objectKey": key } } });
+    let app = || {
+        App::from(Stack::with("Confined", &json!({ "P": setting(&json!("v")) })))
+            .assets("Confined", &json!({ "confined": asset }))
+            .file("asset.confined/lib/tool", b"tool")
+            .file("private/key", b"key")
+    };
+    let published = || {
+        let storages = [bucket, "cdkd-assets-123456789012-us-east-1"];
+        storages.iter().find_map(|storage| api.get_object(storage, &key).ok().flatten())
+    };
+
+    // In a zip, the installation finds the link.
+    let mut archive = Archive::from_zip(&app().zip()).unwrap();
+    archive.add("asset.confined/key", 0o120_777, b"../private/key".to_vec());
+    let uploaded = world.aws.upload_zip(&archive.zip(6).unwrap()).unwrap();
+    world.run("cdkd-deploy", &json!({ "assembly": uploaded })).refused("UnsafeAssemblyPath");
+    assert_eq!(published(), None);
+
+    // In a folder, `cdkdctl` finds it before the upload.
+    let assembly = folder(&world, "confined", &app());
+    let deploy = || Said::by_running(api.cdkdctl().unwrap().args(["deploy", text(&assembly)]));
+    let link = assembly.join("asset.confined/more");
+    for (target, named) in
+        [("private/key", "`asset.confined/more`"), ("private", "`asset.confined/more/key`")]
+    {
+        symlink(assembly.join(target), &link).unwrap();
+        let refusal = deploy().refuses("UnsafeAssemblyPath");
+        assert!(refusal.contains(named) && refusal.contains("allowExternalSymlinks"), "{refusal}");
+        assert_eq!(published(), None);
+        fs::remove_file(&link).unwrap();
+    }
+
+    symlink("lib", &link).unwrap();
+    deploy().shows("deployed");
+    let zip = published().unwrap();
+    let names: Vec<String> =
+        ZipBytes::new(&zip).unwrap().index().entries().map(|entry| entry.path.clone()).collect();
+    assert_eq!(names, ["lib/tool", "more/tool"]);
 }

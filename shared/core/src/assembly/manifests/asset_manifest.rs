@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::manifest::check_version;
 use crate::assembly::archive::path::{folder, resolve};
 use crate::assembly::fields::{Fields, parse_json};
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::next_command::NextCommand;
 
 /// An asset manifest. Its maps have the assets by id, in the order of the document. CDK uses a hash of the
@@ -50,7 +50,12 @@ pub struct FileAsset {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileSource {
     /// A file or folder of the assembly. The path is canonical.
-    Path { path: String, packaging: Packaging },
+    Path {
+        path: String,
+        packaging: Packaging,
+        #[serde(default, skip_serializing_if = "Symlinks::is_follow_all")]
+        symlinks: Symlinks,
+    },
     /// A command that creates the file on the machine that publishes it.
     Executable(Vec<String>),
 }
@@ -63,6 +68,33 @@ pub enum Packaging {
     File,
     /// The folder is uploaded as a zip.
     Zip,
+}
+
+/// Where the symbolic links in the folder of a file asset may lead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum Symlinks {
+    #[default]
+    FollowAll,
+    /// The asset is refused if a link leads to a file outside its folder.
+    FollowInternalRejectExternal,
+}
+
+impl Symlinks {
+    pub fn is_follow_all(&self) -> bool {
+        *self == Self::FollowAll
+    }
+}
+
+/// Returns the error for an asset with [`Symlinks::FollowInternalRejectExternal`]. `path` is the canonical path of a
+/// file that a link brings into the asset.
+pub fn external_symlink(path: &str) -> Error {
+    Error::new(
+        Code::UnsafeAssemblyPath,
+        format!("a symbolic link leads `{path}` to a file outside its asset, which the app does not allow"),
+    )
+    .hint("remove the link, or set `allowExternalSymlinks: true` on the asset if the file is meant to be published")
+    .detail("path", path)
 }
 
 /// Where a file is published. The texts may contain the placeholders `${AWS::AccountId}`, `${AWS::Region}`
@@ -199,11 +231,18 @@ fn read_file_asset(asset: &Fields<'_>, folder: &str) -> Result<FileAsset> {
         Some("zip") => Packaging::Zip,
         Some(_) => return Err(source.wrong_field("packaging", "`file` or `zip`")),
     };
-    let source = match read_command(&source)? {
-        Some(command) => FileSource::Executable(command),
-        None => {
-            FileSource::Path { path: resolve_asset_path(folder, source.required_text("path")?)?, packaging }
+    let symlinks = match source.text("symlinks")? {
+        None | Some("FOLLOW_ALL") => Symlinks::FollowAll,
+        Some("FOLLOW_INTERNAL_REJECT_EXTERNAL") => Symlinks::FollowInternalRejectExternal,
+        Some(_) => {
+            return Err(source.wrong_field("symlinks", "`FOLLOW_ALL` or `FOLLOW_INTERNAL_REJECT_EXTERNAL`"));
         }
+    };
+    let source = if let Some(command) = read_command(&source)? {
+        FileSource::Executable(command)
+    } else {
+        let path = resolve_asset_path(folder, source.required_text("path")?)?;
+        FileSource::Path { path, packaging, symlinks }
     };
     let destinations = read_map(asset, "destinations", |destination| {
         Ok(FileDestination {
@@ -349,7 +388,11 @@ mod tests {
             "later": 1,
         }))
         .unwrap();
-        let zip = FileSource::Path { path: "asset.1".into(), packaging: Packaging::Zip };
+        let zip = FileSource::Path {
+            path: "asset.1".into(),
+            packaging: Packaging::Zip,
+            symlinks: Symlinks::FollowAll,
+        };
         assert_eq!(manifest.files["z"].source, zip);
         assert_eq!(manifest.files["e"].source, FileSource::Executable(vec!["make".into(), "it".into()]));
         let destination = &manifest.files["t"].destinations["here"];

@@ -17,10 +17,10 @@ use crate::error::{Code, Error, Result};
 use crate::next_command::NextCommand;
 
 /// The newest schema of cloud assemblies that cdkd understands, as the major version in `manifest.json` and
-/// `*.assets.json`. aws-cdk-lib 2.276.0 writes this one. Each addition to the schema raises the version, and
+/// `*.assets.json`. aws-cdk-lib 2.280.0 writes this one. Each addition to the schema raises the version, and
 /// a tool that does not know an addition may deploy something else than the app says. Therefore cdkd refuses
 /// newer versions, as the CDK CLI does.
-pub(crate) const MAX_SCHEMA: u64 = 55;
+pub(crate) const MAX_SCHEMA: u64 = 56;
 
 /// The content of a `manifest.json`.
 #[derive(Clone, Debug, PartialEq)]
@@ -371,17 +371,17 @@ mod tests {
 
     #[test]
     fn schema_versions_up_to_the_newest_known_one_are_accepted() {
-        for version in ["0.36.0", "1.16.0", "36.3.0", "53.0.0", "55.0.0", "55.9.9", "55"] {
+        for version in ["0.36.0", "1.16.0", "36.3.0", "53.0.0", "56.0.0", "56.9.9", "56"] {
             assert!(parse(&json!({"version": version})).is_ok(), "{version}");
         }
-        for version in ["56.0.0", "99999.0.0", "99999999999999999999999.0.0"] {
+        for version in ["57.0.0", "99999.0.0", "99999999999999999999999.0.0"] {
             let error = parse(&json!({"version": version})).unwrap_err();
             assert_eq!(error.code(), Code::UnsupportedAssemblyVersion);
-            assert!(error.message().contains(version) && error.message().contains("up to 55"), "{error}");
+            assert!(error.message().contains(version) && error.message().contains("up to 56"), "{error}");
             assert!(error.hint_text().unwrap().contains("upgrade cdkd"));
         }
         // The version is checked before the rest, because a newer manifest may have another form.
-        let newer = json!({"version": "56.0.0", "artifacts": []});
+        let newer = json!({"version": "57.0.0", "artifacts": []});
         assert_eq!(parse(&newer).unwrap_err().code(), Code::UnsupportedAssemblyVersion);
     }
 
