@@ -1,7 +1,5 @@
 //! Tests single machines, and two machines in every order of their requests.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::Duration;
 
 use cdkd_core::protocol::fence::{Append, Close, Enter, FenceOff, JournalRemainder, Lease, TakeOver};

@@ -1,7 +1,5 @@
 //! Explores every state of the scenes, undisturbed and with a death, a stop or a lost response.
 
-#![allow(clippy::print_stdout, reason = "what was explored is told with `--nocapture`")]
-
 use cdkd_model::safeguards::Safeguard;
 use cdkd_model::scenes;
 use cdkd_model::search::Scene;

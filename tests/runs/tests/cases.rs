@@ -1,7 +1,5 @@
 //! The stored histories: those that have once failed pass, and each safeguard has one that fails without it.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::path::Path;
 

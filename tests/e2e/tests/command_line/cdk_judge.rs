@@ -1,12 +1,11 @@
 //! A command of CDK changes no stack that the real `cdk` leaves alone. Both tools get the same lines, in accounts of their own.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
-use std::{env, fs, thread};
+use std::{fs, thread};
 
 use cdkd_e2e::World;
 use cdkd_test_support::{Api, Json, Options, Package, local_program, node, workspace};

@@ -1,7 +1,6 @@
 //! The commands, flags, settings and files that users of the CDK command line tool bring along.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,7 +1,5 @@
 //! The command `cdkdctl`, as people and pipelines use it, and what topics are told of runs.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

@@ -1,7 +1,5 @@
 //! A hint works as it is printed. These are the hints whose errors no test of another subject provokes.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::process::Command;
 

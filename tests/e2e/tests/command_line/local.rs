@@ -1,12 +1,10 @@
 //! `cdkdctl local` runs the functions and tasks of an app of the real `aws-cdk-lib` on this machine.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
+use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::{env, fs};
 
 use cdkd_e2e::{World, has_secret};
 use cdkd_test_support::{ACCOUNT, Json, Options, node, workspace};

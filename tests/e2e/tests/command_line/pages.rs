@@ -1,8 +1,6 @@
 //! Writes the pages of a plan, a graph and a timeline to `target/pages`, for the changing CDK app and for 100 stacks.
 //! `tests/pages/check.py` measures them in Chromium.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::process::Command;
 

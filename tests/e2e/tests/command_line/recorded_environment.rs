@@ -1,7 +1,6 @@
 //! `cdkdctl` starts an app without the CDK CLI only while that gives the assembly of `cdk synth`.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::collections::BTreeMap;
 use std::fs;

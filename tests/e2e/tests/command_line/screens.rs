@@ -1,7 +1,5 @@
 //! What a person sees of `cdkdctl`: each thing once, the result last, and nothing that matters left out.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;

@@ -1,7 +1,5 @@
 //! `cdkdctl` signs in as the AWS CLI does, and says why it cannot.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};

@@ -1,7 +1,6 @@
 //! `cdkdctl` starts the app before the save or beside `tsc`, and gets what `cdk synth` would have written.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -122,7 +121,7 @@ fn a_deploy_gets_the_assembly_of_cdk_synth_and_a_type_error_leaves_none() {
     app.save_greeting(0).unwrap();
     fs::remove_dir_all(&assembly).unwrap();
     workspace::run(app.cdk().unwrap().args(["synth", "--quiet"])).unwrap();
-    assert!(read_assembly(&assembly) == deployed);
+    assert_eq!(read_assembly(&assembly), deployed);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! `cdkdctl` runs the real command line tool of CDK, and lets it bundle and validate only the stacks that were chosen.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::fs;
 use std::os::unix::fs::symlink;

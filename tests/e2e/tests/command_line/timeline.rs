@@ -1,7 +1,5 @@
 //! What people see of a run while it works, and where its time went afterwards.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{Gate, PATIENCE, QUEUE, webapp, world_of_cloud_control};

@@ -1,7 +1,6 @@
 //! `cdkdctl watch` deploys what is saved, shows logs, and deletes no data by itself.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::fs::{self, File};
 use std::process::{Child, Stdio};

@@ -1,7 +1,5 @@
 //! Outputs of another account, which cdkd reads through a role there.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};

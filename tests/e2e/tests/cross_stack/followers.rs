@@ -1,7 +1,5 @@
 //! Consumers of other apps follow the exports of a run.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{
     Gate, PARAMETER, QUEUE, Run, Stack, World, consumer, import, producer_of, says, setting, world,
 };

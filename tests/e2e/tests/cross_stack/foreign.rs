@@ -1,8 +1,6 @@
 //! Stacks of CloudFormation as producers. cdkd asks for them only if no record has the name, and such
 //! references are weak.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,5 @@
 //! Nothing goes that a live stack holds, however the value has come to it.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Gate, QUEUE, Stack, World, consumer, import, says, setting, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Map, Value, json};

@@ -1,7 +1,5 @@
 //! The index of exports: events keep it up to date, and it can be made again on request.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
-
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -186,7 +184,7 @@ fn batch<'k>(keys: impl IntoIterator<Item = &'k String>) -> Value {
 
 fn references(aws: &LocalAws) -> Value {
     let body = aws.api().get_object(aws.state_bucket(), REFERENCES).unwrap();
-    body.map(|body| serde_json::from_slice(&body).unwrap()).unwrap_or_default()
+    body.map_or_default(|body| serde_json::from_slice(&body).unwrap())
 }
 
 /// A batch has events twice, late and out of order, for records that are deleted or broken, and for what the

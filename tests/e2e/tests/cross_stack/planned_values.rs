@@ -1,7 +1,5 @@
 //! What the plans of consumers know of values that an update of their producer may change.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Gate, Handler, QUEUE, Stack, World, import, setting, success, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! Stacks of CloudFormation import from cdkd through proxy stacks, and imports in the other direction become strong.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, consumer, import, producer, says, setting, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Api, Query};

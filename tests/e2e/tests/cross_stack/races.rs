@@ -1,8 +1,6 @@
 //! Runs of a consumer and of its producer at the same time. The fault proxy puts their requests in order
 //! (requirements E22, E25, E26, E28).
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, Gate, PATIENCE, World, consumer, destroy_refused, producer, says, world};

@@ -1,8 +1,6 @@
 //! References between stacks: no producer is deleted while a consumer exists, whichever of the two acts
 //! first.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_e2e::{

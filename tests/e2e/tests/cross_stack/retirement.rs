@@ -1,7 +1,5 @@
 //! An export in use is retired, and goes after its last importer.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, QUEUE, Stack, World, consumer, says, setting, world};
 use serde_json::{Value, json};
 

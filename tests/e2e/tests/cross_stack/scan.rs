@@ -1,7 +1,5 @@
 //! The function `cdkd-strong-ref-scan`, and a state bucket in another region.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
-
 use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};

@@ -1,7 +1,5 @@
 //! Reads of outputs and `addDependency` count for the order of a run, for its plan and for following (requirements G13, G14).
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{

@@ -1,7 +1,5 @@
 //! Single edits of small apps of the real CDK (`tests/apps/cases`), combined with options, failures and stops.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,7 +1,5 @@
 //! New code and settings of a function go to Lambda directly, and are as safe as any other update.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Stack, world, world_with_time_limit};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Archive, Json};

@@ -1,7 +1,5 @@
 //! A new stack creates passive resources before its producers have ended. The simulation has the combinations.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::thread;
 
 use cdkd_e2e::{

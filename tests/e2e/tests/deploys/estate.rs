@@ -1,7 +1,5 @@
 //! One command deploys an app in three accounts, beside stacks of CloudFormation and of the command line tool.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::{fs, thread};
 
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, consumer, import, producer};

@@ -1,8 +1,6 @@
 //! The sample app with code. It runs from the storage of its assets, before and after they move to another
 //! one.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Run, World};
 use cdkd_test_support::{ACCOUNT, Json, Options, REGION};
 use serde_json::{Value, json};

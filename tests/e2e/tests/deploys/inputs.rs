@@ -1,7 +1,5 @@
 //! Inputs that must not act for real: the dry run of a destroy, and fields that are misspelt or misplaced.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, QUEUE, consumer, producer, producer_of, refused_before_any_write, world};
 use serde_json::{Value, json};
 

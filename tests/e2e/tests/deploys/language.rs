@@ -1,7 +1,5 @@
 //! Templates that ask the account for values, and templates with loops.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Stack, world};
 use cdkd_test_support::{Json, Query, Xml};
 use http::Method;

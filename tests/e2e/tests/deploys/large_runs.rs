@@ -1,7 +1,5 @@
 //! A run with more stacks than one execution has room for. The simulation of whole runs checks the order of its waves.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, PARAMETER, Stack, World, consumer, producer, setting, world};
 use cdkd_test_support::Options;
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! What CloudFormation deploys is deployed in the same way, however the template spells it.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, says, setting, world};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! CloudFormation expands the Serverless Application Model and the macros of the user, and cdkd deploys the result.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Run, Stack, World, setting, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Options, Query};

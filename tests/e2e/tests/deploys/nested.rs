@@ -1,7 +1,5 @@
 //! Nested stacks: each has a record of its own, and is deployed and destroyed with its parent.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{

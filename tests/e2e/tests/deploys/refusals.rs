@@ -1,7 +1,5 @@
 //! Runs that are refused. The error has the right code and names what is wrong, and nothing is changed.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 mod in_memory;
 
 use cdkd_e2e::{

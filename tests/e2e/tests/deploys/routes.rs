@@ -1,7 +1,5 @@
 //! Routes of APIs, functions and their permissions are created by direct calls, and are as safe as through Cloud Control.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Stack, World, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::Json;

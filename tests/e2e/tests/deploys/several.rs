@@ -1,8 +1,6 @@
 //! Runs with several stacks: their order, what they wait for, and what happens to the others if one of them
 //! fails.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 mod exports;
 
 use std::collections::BTreeSet;

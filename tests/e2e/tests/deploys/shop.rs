@@ -1,8 +1,6 @@
 //! The sample app `shop` has what real applications have: two APIs, functions in a VPC, a queue, a user pool, a website,
 //! and CDK's own custom resources, whose handlers run here as in AWS.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::collections::BTreeSet;
 
 use cdkd_e2e::{Run, World, world};

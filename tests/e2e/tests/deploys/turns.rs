@@ -1,7 +1,5 @@
 //! A stack waits only for the stacks before it, and one that has not changed skips its steps.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{

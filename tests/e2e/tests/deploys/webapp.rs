@@ -1,12 +1,6 @@
 //! The sample application from its first deploy to its destroy: its resources, its record, and what a run
 //! costs.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a test fails by panicking; what a run costs is told"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_e2e::{App, Gate, Run, Stack, World, setting, webapp, world};

@@ -1,7 +1,5 @@
 //! `cdkdctl cancel` ends a deploy that hangs, and no restore waits for the call that hangs.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::thread;

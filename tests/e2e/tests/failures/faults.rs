@@ -1,7 +1,5 @@
 //! Faults of AWS and of the network, and what runs make of them.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{ActiveRule, Stack, World, WorldLease, world_of_cloud_control};
 use cdkd_fault_proxy::{FaultRule, RuleBuilder};
 use cdkd_test_support::Json;

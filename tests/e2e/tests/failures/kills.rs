@@ -8,9 +8,6 @@
 //! The model checker in `tests/model` kills after every request. This test shows that functions and state
 //! machines behave like the model. A sample is enough for that, and `cargo xtask explore` tests more points.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops here")]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the table of deaths is there to be read")]
-
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::fs;

@@ -1,7 +1,5 @@
 //! Of the commands that wait for a stack, the last to arrive is the last to deploy. These tests start the real `cdkdctl`.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::thread;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,5 @@
 //! Locks: who holds them, when they are free, and what happens to them when their holder is gone.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cdkd_e2e::{App, Gate, PATIENCE, Run, Stack, World, WorldLease, producer, says, world_with_time_limit};

@@ -1,7 +1,5 @@
 //! A record that somebody has deleted or overwritten costs no data. The tests ask SQS whether the queues are the same.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Handler, QUEUE, Stack, World, consumer, producer, producer_of, respond, success, world};
 use cdkd_test_support::Options;
 use serde_json::json;

@@ -1,7 +1,5 @@
 //! What a real account does now and then: it is slow, it lets functions sleep, and it refuses without saying why.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Stack, World, setting, world};
 use cdkd_test_support::{Json, Options, Package, Query};
 use serde_json::json;

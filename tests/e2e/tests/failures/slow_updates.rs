@@ -1,7 +1,5 @@
 //! AWS goes on with an update that nobody wants any more. Its rollback waits for that, and no other restore does.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{QUEUE, Stack, World, setting, world};
 use cdkd_test_support::failures::end_delays;
 use cdkd_test_support::{Json, Query};

@@ -10,9 +10,6 @@
 //!
 //! As in `kills.rs` this is a sample, and `cargo xtask explore` tests more points.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the table of stops is there to be read")]
-
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::fmt::Write as _;

@@ -1,7 +1,5 @@
 //! After each of these mishaps, the next ordinary command works.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Handler, QUEUE, Stack, consumer, producer, setting, success, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};

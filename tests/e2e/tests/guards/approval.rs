@@ -1,7 +1,5 @@
 //! A plan says what a deploy will meet, and exactly the approved plan is deployed.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 

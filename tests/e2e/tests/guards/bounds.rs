@@ -1,7 +1,5 @@
 //! What was approved is all that may happen, and a run that is refused has changed nothing (requirement P34).
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, producer, read, setting, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, Options, Query};

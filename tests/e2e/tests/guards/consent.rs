@@ -1,7 +1,5 @@
 //! A consent covers what was shown, and nothing that somebody else has deployed while the question was open.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::io::{Read as _, Write as _};
 
 use cdkd_e2e::{QUEUE, Stack, World, setting, world};

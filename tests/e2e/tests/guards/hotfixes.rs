@@ -1,7 +1,5 @@
 //! A plan shows the changes by hand that its updates overwrite.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::collections::BTreeSet;
 
 use cdkd_e2e::{App, QUEUE, Stack, world};

@@ -1,7 +1,5 @@
 //! Plans, as people read them and as pipelines use them.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Run, Stack, World, world};
 use serde_json::{Value, json};
 

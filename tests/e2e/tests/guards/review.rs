@@ -1,7 +1,5 @@
 //! People see all that they approve, and afterwards what has happened. The apps are those of the real CDK in `tests/apps/cases`.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Gate, Handler, QUEUE, Stack, success, world, world_of_cloud_control};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Query;

@@ -1,7 +1,5 @@
 //! The rules of an installation bind every way in.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{QUEUE, Stack, World, producer, setting};
 use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};

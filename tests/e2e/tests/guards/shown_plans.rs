@@ -1,7 +1,5 @@
 //! What `cdkdctl` shows before it acts, and that it acts only on what was shown.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 
 use cdkd_e2e::{App, QUEUE, Stack, World, has_secret, import, producer, read, setting, world};

@@ -1,7 +1,5 @@
 //! A stack is deployed with the role that its app names, if the installation allows it.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::thread::sleep;
 use std::time::Duration;
 

@@ -1,8 +1,6 @@
 //! Nothing that other people in the account write or invoke harms a run, and cdkd deletes nothing that belongs
 //! to them.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Handler, PARAMETER, PATIENCE, Stack, World, setting, success, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::ACCOUNT;

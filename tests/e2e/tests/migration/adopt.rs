@@ -1,7 +1,5 @@
 //! Stacks of CloudFormation are taken over as they are, and CloudFormation gives them up.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

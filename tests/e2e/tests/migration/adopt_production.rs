@@ -1,7 +1,5 @@
 //! Adoptions of what apps in production have: custom resources, resources that are gone, and runs that fail.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, says, setting, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};

@@ -1,7 +1,5 @@
 //! Stacks of CloudFormation keep reading the outputs of a stack that cdkd has adopted.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{PARAMETER, QUEUE, Run, Stack, read, setting, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Api, Json, Query, REGION};

@@ -1,7 +1,5 @@
 //! The real handlers of CDK in adoptions, releases and plans.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::process::Command;
 

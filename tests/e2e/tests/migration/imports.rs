@@ -1,7 +1,5 @@
 //! Resources that a deploy imports, and that differ from the app or have companions.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Handler, PARAMETER, QUEUE, Stack, success, world, world_of_cloud_control};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};

@@ -1,8 +1,6 @@
 //! Records that another tool or an earlier version wrote: cdkd takes them over, moves them, or leaves them
 //! alone.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{PATIENCE, Stack, World, consumer, producer, world, world_of_cloud_control};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! Stacks and resources that cdkd gives up: they stay in AWS, or go back to CloudFormation.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, consumer, import, producer, setting, webapp, world};
 use cdkd_fault_proxy::{FaultRule, RuleBuilder};
 use cdkd_test_support::{Json, Query};

@@ -1,7 +1,5 @@
 //! A release leaves all resources as they are, or is refused before any change.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Stack, World, import, read, setting, world};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Map, Value, json};
@@ -123,7 +121,7 @@ fn a_large_stack_with_many_protected_resources_goes_back() {
     world.deploy(Stack::new(name, &template(4000)));
 
     give_back(&world, name);
-    assert!(template_of(&world, name) == template(4000));
+    assert_eq!(template_of(&world, name), template(4000));
     assert!(ask(&world, "GetStackPolicy", name, "StackPolicyBody").contains("LogicalResourceId/Setting89"));
 }
 

@@ -1,7 +1,5 @@
 //! A release keeps what is live, takes all stacks of an app, and does what its dry run has said.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, producer, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Json};

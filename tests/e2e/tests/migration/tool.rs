@@ -1,7 +1,5 @@
 //! Stacks that a newer version of the cdkd command line tool has deployed are taken over.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{World, consumer, producer, says, world};
 use serde_json::{Value, json};
 

@@ -1,7 +1,5 @@
 //! What remains with CloudFormation after an adoption, so that the stack can go back.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, setting, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};

@@ -1,7 +1,5 @@
 //! Custom resources that remain with CloudFormation after an adoption, and the values that they have returned.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

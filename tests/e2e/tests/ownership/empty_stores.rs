@@ -1,7 +1,5 @@
 //! An empty store in the place of a full one is a loss of data, also if the full one stays in AWS.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, import, setting, world};
 use cdkd_test_support::Json;
 use cdkd_test_support::failures::{add_failing_end, refuse_failing_ends};

@@ -1,7 +1,5 @@
 //! The environment of a pull request goes, however its deploys have ended.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, import, producer, setting, world};

@@ -1,7 +1,5 @@
 //! Stacks that have left their app are pruned, and those that have expired are destroyed.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, PATIENCE, consumer, producer, world};

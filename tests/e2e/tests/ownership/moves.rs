@@ -1,7 +1,5 @@
 //! Resources that get another logical id or stack stay what they are in AWS.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, consumer, import, setting, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Json;

@@ -1,7 +1,5 @@
 //! A stack neither uses nor deletes a store that another stack has taken over since it last used it.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{PATIENCE, Stack, World, says, setting, world};

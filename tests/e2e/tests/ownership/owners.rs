@@ -1,7 +1,5 @@
 //! An app has one log of deploys and owns its stacks, and protection stays with the data.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, QUEUE, World, world};
 use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};

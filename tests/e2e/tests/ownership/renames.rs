@@ -1,7 +1,5 @@
 //! A stack leaves in one way: moves take what they can, and the rest is deleted.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, PARAMETER, QUEUE, Stack, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};

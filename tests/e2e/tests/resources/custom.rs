@@ -1,7 +1,5 @@
 //! Custom resources: cdkd asks their handlers, uses the answers, and then forgets them.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::sync::Mutex;
 
 use cdkd_e2e::{App, Handler, Stack, World, import, respond, says, success, world, world_with_time_limit};

@@ -1,7 +1,5 @@
 //! A delete obeys the template, although Cloud Control gives a handler only the identifier.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Stack, World, says, world, world_of_cloud_control, world_with_time_limit};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};

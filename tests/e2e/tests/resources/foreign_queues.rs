@@ -1,7 +1,5 @@
 //! Policies of queues that no stack has.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, World, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};

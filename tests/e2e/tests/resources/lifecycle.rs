@@ -2,8 +2,6 @@
 //!
 //! The tests ask the services what exists. The record only tells them the names that cdkd has generated.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 mod leftovers;
 mod like_cloudformation;
 mod outside;

@@ -1,7 +1,5 @@
 //! Deletes that would take along what another resource of the stack needs.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 

@@ -1,7 +1,5 @@
 //! A security group lets out only what one of its templates has asked for.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Stack, World, world, world_of_cloud_control};
 use cdkd_test_support::Query;
 use serde_json::{Value, json};

@@ -4,8 +4,6 @@
 //! Each property has a resource of its own. So one that sends an update to Cloud Control does not hide what the
 //! service calls do with another.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 mod facts;
 
 use std::collections::BTreeSet;

@@ -1,8 +1,6 @@
 //! One conformance suite for the four providers: service calls, Cloud Control, single-resource stacks and custom
 //! resources.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 mod subjects;
 
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Inputs at which AWS is stricter or more lenient than its schemas say.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::thread;
 
 use cdkd_e2e::{Gate, Stack, World, says, world};

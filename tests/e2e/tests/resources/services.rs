@@ -1,8 +1,6 @@
 //! What the services of AWS do besides what was asked of them: they answer late, add values, refuse for a
 //! moment, and keep some resources to themselves. The emulator does the same (`infra/local/README.md`).
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{
     Handler, QUEUE, Stack, consumer, success, world, world_of_cloud_control, world_with_time_limit,
 };

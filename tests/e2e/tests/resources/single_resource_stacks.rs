@@ -1,7 +1,5 @@
 //! Types that Cloud Control does not support. CloudFormation makes each resource, in a stack that has nothing else.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Handler, Stack, World, respond, success, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};

@@ -1,7 +1,5 @@
 //! A version of a function follows the values that the function imports, or holds them if it is pinned.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Gate, Stack, World, import, says, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! Updates that Cloud Control cannot make, and that CloudFormation makes in a temporary stack.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::Duration;
 
 use cdkd_e2e::{Stack, World, world};

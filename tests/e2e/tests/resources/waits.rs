@@ -1,7 +1,5 @@
 //! Where cdkd skips a wait of CloudFormation, it still respects the reason for it.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::Duration;
 
 use cdkd_e2e::{App, Handler, PATIENCE, QUEUE, Stack, World, import, success, world};

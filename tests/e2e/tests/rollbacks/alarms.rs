@@ -1,7 +1,5 @@
 //! An alarm rolls back its own deploy, whatever that has done.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, import, producer, producer_of, setting, world};

@@ -1,7 +1,5 @@
 //! `status` says which commit is live, and a rollback takes one.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Run, Stack, World, setting, world};
 use cdkd_test_support::failures::{add_failing_end, refuse_failing_ends};
 use serde_json::{Value, json};

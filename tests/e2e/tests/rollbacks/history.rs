@@ -1,7 +1,5 @@
 //! Stacks go back to earlier deploys.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, QUEUE, Stack, World, consumer, producer, setting, world};
 use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};

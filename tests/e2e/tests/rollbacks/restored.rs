@@ -1,7 +1,5 @@
 //! A rollback returns the same resources with their data, and deletes only what the rolled-back runs have created.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{
     App, PARAMETER, QUEUE, Stack, World, consumer, producer, setting, world, world_of_cloud_control,
 };

@@ -1,7 +1,5 @@
 //! Whatever repeats a deploy uses the revision that belongs to the record of the stack, or none.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Run, Stack, World, import, says, setting, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Json;

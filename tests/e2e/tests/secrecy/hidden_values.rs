@@ -1,7 +1,5 @@
 //! A hidden value is hidden from people, and still works.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::Record;
 use cdkd_e2e::{App, Handler, Stack, World, import, says, setting, success, world};

@@ -4,8 +4,6 @@
 //! and AWS repeats some in its messages. The stacks that use them are deployed, changed, killed on the way,
 //! made to fail, rolled back and destroyed. Then everything that is left is searched for each secret.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

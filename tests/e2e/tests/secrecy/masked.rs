@@ -1,7 +1,5 @@
 //! Hiding a secret never changes what is deployed.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::Record;
 use cdkd_e2e::{Handler, Stack, World, says, setting, success, world};

@@ -1,7 +1,6 @@
 //! `cdkdctl` gives credentials and templates only to the user who runs it.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

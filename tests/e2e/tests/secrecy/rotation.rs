@@ -1,7 +1,5 @@
 //! Secrets that AWS rotates with functions of its own, which only macros of CloudFormation can make.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};

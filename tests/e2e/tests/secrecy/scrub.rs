@@ -1,7 +1,5 @@
 //! `cdkd-scrub` removes the secrets in plain text that earlier tools, other tools and people have left.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use base64::Engine as _;
 use cdkd_e2e::{Gate, Stack, World, has_secret, setting, world, world_with_time_limit};
 use cdkd_fault_proxy::{FaultRule, LogEntry, When};

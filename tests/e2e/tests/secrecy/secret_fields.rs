@@ -1,8 +1,6 @@
 //! A stack refers only to the password of a secret whose other fields also stand in its template. What is at stake decides what a
 //! scrub does with each of them (requirement S26).
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{Run, Stack, World, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! Secrets: cdkd uses their plaintext in the moment of a call, and stores it nowhere.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, world};
 use cdkd_test_support::{Api, Json};
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! The state is encrypted with the key of the user, is closed to requests without TLS, and can be replaced by its copy.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, World, consumer, producer, producer_of};
 use cdkd_test_support::{Json, Options};
 use serde_json::json;

@@ -1,7 +1,5 @@
 //! `doctor` and other commands report what has gone wrong around cdkd.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{QUEUE, Stack, World, producer, world};
 use cdkd_test_support::{Options, Query};
 use http::Method;

@@ -1,11 +1,10 @@
 //! Follows `docs/getting-started/first-deploy.md`: writes its files, runs its commands as they are written, and compares their output.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
+use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use cdkd_e2e::World;
 use cdkd_test_support::{Archive, Json, Options, console, local_program, node, workspace};

@@ -1,7 +1,5 @@
 //! The commands of `docs/guides/incidents.md` work with the role that the manual gives to whoever is on call.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;

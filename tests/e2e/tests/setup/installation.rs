@@ -1,7 +1,5 @@
 //! The first installation in the account of a company.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, setting};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Options, Package, Query, REGION};

@@ -1,7 +1,5 @@
 //! The npm packages work from their tarballs, without a registry and without scripts.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};

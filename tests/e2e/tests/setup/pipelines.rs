@@ -1,8 +1,6 @@
 //! The examples in `docs/guides/pipelines.md` do what the page says, with the roles of that page. The programs of others that they call
 //! are small scripts here, which note what they are asked to do.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,6 @@
 //! The script with which the release workflow starts its programs tells working ones from others.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,7 +1,6 @@
 //! `infra/verify.sh` has the steps of the workflow that tries cdkd in an account. It removes all that it has made, and nothing else.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};

@@ -2,8 +2,6 @@
 //!
 //! Asset storage is on or off for a whole region, so each test that switches it on has regions of its own.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::collections::BTreeMap;
 
 use cdkd_e2e::{App, Run, Stack, World, world};
@@ -58,7 +56,7 @@ impl<'a> Region<'a> {
     fn record(&self, stack: &str) -> String {
         let key = format!("cdkd/{stack}/{}/state.json", self.name);
         let body = self.world.aws.api().get_object(self.world.aws.state_bucket(), &key).unwrap();
-        body.map(|body| String::from_utf8(body).unwrap()).unwrap_or_default()
+        body.map_or_default(|body| String::from_utf8(body).unwrap())
     }
 
     fn marker(&self) -> String {

@@ -1,8 +1,6 @@
 //! The function `cdkd-bootstrap` creates, describes and deletes the asset storage of a region. Nothing else
 //! creates it.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Stack, World, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Error, Json, Options};

@@ -1,7 +1,5 @@
 //! `cdkd-drift` finds what people have changed in AWS, and nothing else.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use cdkd_e2e::{App, Run, Stack, World, consumer, explores, has_secret, producer, webapp, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};

@@ -1,7 +1,5 @@
 //! `drift` sees what Cloud Control and the record alone do not show: rotated secrets, and the code of functions.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use base64::Engine as _;
 use cdkd_e2e::{Stack, World, world};
 use cdkd_test_support::{Api, Archive, Json, Query};

@@ -1,7 +1,5 @@
 //! `cdkd-collect-garbage` marks assets that nobody uses, and deletes them a day later.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::time::Duration;
 
 use cdkd_e2e::{Stack, World, world, world_with_time_limit};

@@ -1,7 +1,5 @@
 //! Container images: built from a Dockerfile, uploaded from an archive, and copied to the storage of cdkd.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 use std::fs;
 use std::os::unix::fs::symlink;
 

@@ -1,8 +1,6 @@
 //! The function `cdkd-publish-assets` alone. Python reads what it has published, and the content has to be
 //! the same, byte for byte.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
-
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -1,7 +1,5 @@
 //! Checks the routes through the state machines, with a stub in the place of every function.
 
-#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
-
 mod machines;
 
 use cdkd_test_support::Json;

@@ -60,7 +60,7 @@ fn ask(api: &Api, service: &str, action: &str, input: &Value) -> Value {
         "logs" => api.json(Json::Logs, action, input),
         "s3" => api
             .bucket_setting(input.as_str().unwrap(), action)
-            .map(|found| found.map(|text| tree(&Xml::parse(&text).unwrap())).unwrap_or_default()),
+            .map(|found| found.map_or_default(|text| tree(&Xml::parse(&text).unwrap()))),
         "sns" => query(Query::Sns),
         "sqs" => api.json(Json::Sqs, action, input),
         _ => panic!("there is no service {service}"),
