@@ -17,7 +17,7 @@ for (const name of pr ? [`Pr${pr}`] : ["Dev", "Prod"]) {
   const api = new cdk.Stack(stage, "Api");
   const jobs = new sqs.Queue(api, "Jobs", { visibilityTimeout: cdk.Duration.seconds(30) });
   const handler = new lambda.Function(api, "Handler", {
-    runtime: lambda.Runtime.NODEJS_24_X,
+    runtime: lambda.Runtime.NODEJS_26_X,
     handler: "index.handler",
     code: lambda.Code.fromInline("exports.handler = async () => 'v1';"),
     environment: { TABLE: orders.tableName, QUEUE: jobs.queueUrl },

@@ -283,8 +283,22 @@ impl Account {
 
 impl Sample {
     fn assembly(self, variant: &str) -> Result<String> {
-        Ok(cdk::complete_assembly(&format!("tests/apps/{}/{variant}", self.name))?)
+        let folder = cdk::complete_assembly(&format!("tests/apps/{}/{variant}", self.name))?;
+        declare_earlier_schema(&workspace::root().join(&folder))?;
+        Ok(folder)
     }
+}
+
+/// Gives the manifests of an assembly the newest schema version that releases before 0.3.0 accept.
+fn declare_earlier_schema(assembly: &Path) -> Result<()> {
+    for (name, path) in cdkd_archive::paths_under(assembly).map_err(|error| error.to_string())? {
+        if name.ends_with("manifest.json") || name.ends_with(".assets.json") {
+            let mut manifest = read_json(&path)?;
+            manifest["version"] = json!("55.0.0");
+            fs::write(&path, manifest.to_string()).map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes an assembly whose deploy changes each queue, adds another one, and then fails.

@@ -27,7 +27,7 @@ const visits = new dynamodb.Table(stack, "Visits", {
 
 const greeter = new lambda.Function(stack, "Greeter", {
   functionName: "greeter",
-  runtime: lambda.Runtime.NODEJS_24_X,
+  runtime: lambda.Runtime.NODEJS_26_X,
   handler: "index.handler",
   code: lambda.Code.fromInline(HANDLER),
   environment: { TABLE: visits.tableName, GREETING: app.node.tryGetContext("greeting") ?? "Hello" },

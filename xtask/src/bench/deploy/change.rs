@@ -19,7 +19,7 @@ const AROUND: [f64; 2] = [1.5, 2.5];
 const COMPARED_RUNS: u32 = 9;
 /// A deploy may take this much longer than that of another revision.
 pub(super) const SLOWDOWN: f64 = 1.05;
-const CDK: &str = "aws-cdk@2.1149.0";
+const CDK: &str = "aws-cdk@2.1152.0";
 
 pub fn measure() -> Result<Vec<Row>, String> {
     install_cdk()?;
