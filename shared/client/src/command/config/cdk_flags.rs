@@ -1,4 +1,4 @@
-//! Tables that say how `cdkdctl` treats the flags, settings and commands of aws-cdk 2.1149 that it does not have
+//! Tables that say how `cdkdctl` treats the flags, settings and commands of aws-cdk 2.1152 that it does not have
 //! itself.
 //!
 //! Scripts written for `cdk` should keep working, but must never silently do something else. So each such flag is
@@ -216,6 +216,12 @@ const REFUSED_FLAGS_AND_SETTINGS: &[Refusal] = &[
             "leave it out; cdkd creates resources with its own role, `cdkd-exec`. To assume a role for \
              calling cdkd, use `--role-arn`",
         ),
+    },
+    Refusal {
+        flags: "--allow-change",
+        unless: "",
+        keys: "allowChange",
+        instead: Text("leave it out; `--require-approval` and `--fail-on` always consider all changes"),
     },
     Refusal { flags: "--execute", unless: "true", keys: "", instead: NO_CHANGE_SETS },
     Refusal {

@@ -1,4 +1,4 @@
-//! Lists the options of aws-cdk 2.1149, so that `cdkdctl` can parse a command line that was written for `cdk`.
+//! Lists the options of aws-cdk 2.1152, so that `cdkdctl` can parse a command line that was written for `cdk`.
 //!
 //! An entry such as `--app|-a=` gives the spellings of one option, and ends with `=` if the option takes a value. `cdk_flags` says how each
 //! option is treated. A test compares the lists with the installed CDK CLI.
@@ -12,7 +12,7 @@ const GLOBAL_OPTIONS: &str = "--app|-a= --build= --context|-c= --plugin|-p= --tr
 const COMMAND_OPTIONS: &[(&str, &str)] = &[
     (
         "deploy",
-        "--all --build-exclude|-E= --exclusively|-e --require-approval= --notification-arns= \
+        "--all --build-exclude|-E= --exclusively|-e --require-approval= --allow-change= --notification-arns= \
          --rollback-trigger-alarm-arns= --monitoring-time-minutes= --tags|-t= --execute --change-set-name= \
          --method|-m= --import-existing-resources --force|-f --parameters= --outputs-file|-O= --previous-parameters \
          --toolkit-stack-name= --progress= --rollback --hotswap --hotswap-fallback \
@@ -29,8 +29,8 @@ const COMMAND_OPTIONS: &[(&str, &str)] = &[
     (
         "plan",
         "--parameters= --exclusively|-e --context-lines= --template= --strict --security-only --fail --fail-on= \
-         --processed --quiet|-q --change-set|--changeset --change-set-name= --method|-m= --import-existing-resources \
-         --include-moves",
+         --allow-change= --processed --quiet|-q --change-set|--changeset --change-set-name= --method|-m= \
+         --import-existing-resources --include-moves",
     ),
     ("destroy", "--all --exclusively|-e --force|-f --concurrency= --express"),
     (
