@@ -1,5 +1,7 @@
 //! `cargo xtask local cdkdctl` deploys the apps of users, from a shell that is set up for a real account.
 
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
