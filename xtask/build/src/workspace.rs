@@ -154,15 +154,12 @@ pub fn npm_packages() -> Result<PathBuf> {
 
 /// Does the same as [`npm_packages`] for the project in another folder of the workspace.
 pub fn npm_packages_of(project: &str) -> Result<PathBuf> {
-    path_from_python(&format!(
+    let program = format!(
         "import sys; sys.path.insert(0, 'infra/local'); from pathlib import Path; \
          from localaws.runtimes import install_packages; print(install_packages(Path('{project}')))"
-    ))
-}
-
-fn path_from_python(program: &str) -> Result<PathBuf> {
+    );
     let mut command = Command::new(python()?);
-    command.args(["-c", program]).current_dir(root()).env("PYTHONPYCACHEPREFIX", python_cache());
+    command.args(["-c", &program]).current_dir(root()).env("PYTHONPYCACHEPREFIX", python_cache());
     command.env("PATH", node::path_after(&[])?);
     let output = command.output().map_err(|error| format!("python: {error}"))?;
     if !output.status.success() {
