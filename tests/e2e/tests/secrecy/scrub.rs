@@ -1,5 +1,7 @@
 //! `cdkd-scrub` removes the secrets in plain text that earlier tools, other tools and people have left.
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use cdkd_e2e::{Gate, Stack, World, has_secret, setting, world, world_with_time_limit};
 use cdkd_fault_proxy::{FaultRule, LogEntry, When};
@@ -122,6 +124,12 @@ fn scrub(world: &World, input: &Value) -> cdkd_e2e::Run {
     world.run("cdkd-scrub", input)
 }
 
+/// Waits until the next scrub can remember all documents of runs as examined. It goes by the time of their write, which is
+/// too coarse for those of the last two seconds.
+fn let_documents_of_runs_age() {
+    std::thread::sleep(Duration::from_secs(2));
+}
+
 #[test]
 fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
     let world = world();
@@ -209,6 +217,7 @@ fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
     assert!(after(token(3)).ends_with("not rotated since"), "{text}");
 
     // What was written is examined once more, and then nothing is read until it changes.
+    let_documents_of_runs_age();
     assert_eq!(scrub(&world, &json!({})).word(), "clean");
     let mark = world.mark();
     let run = scrub(&world, &json!({"dryRun": true, "fail": true}));
@@ -317,6 +326,7 @@ fn what_has_stayed_for_the_app_goes_from_all_documents_once_the_app_has_changed(
         };
 
         world.deploy(app(&plain));
+        let_documents_of_runs_age();
         assert_eq!(scrub(&world, &json!({})).word(), if name == "Shown" { "clean" } else { "left" });
         world.deploy(app("hidden"));
         assert_eq!(scrub(&world, &json!({})).word(), "cleaned");
