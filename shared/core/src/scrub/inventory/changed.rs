@@ -2,11 +2,16 @@
 //! [`Inventory::into_changed_units`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::{Inventory, Owner, RunObjects, StoredObject, Unit, objects_of_earlier_deploys};
 use crate::input::selection::Selection;
 use crate::name::Region;
 use crate::scrub::clean::{CleanStacks, SecretVersions};
+
+/// How much older than it is a document of a run can look to a scrub. S3 rounds the time of a write down to whole seconds, and
+/// the other second allows for clocks that differ (requirement L9).
+const WRITE_TIME_MARGIN: Duration = Duration::from_secs(2);
 
 impl Inventory {
     /// Returns the selected regions whose index has changed since an earlier scrub has corrected it.
@@ -91,9 +96,7 @@ fn mark_known_documents_of_runs(objects: &mut [StoredObject], clean: &BTreeMap<R
     // Only the document of the installation's own region has `runs_until`, and the maximum finds it there.
     let examined_until = clean.values().map(|in_region| in_region.runs_until).max().unwrap_or_default();
     for object in objects.iter_mut().filter(|object| object.version.is_none()) {
-        // S3 tells the time in whole seconds. A document from the second in which the scrub began may be newer than
-        // its listing.
-        object.known = object.modified.as_secs() < examined_until.as_secs();
+        object.known = object.modified + WRITE_TIME_MARGIN <= examined_until;
     }
 }
 

@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(unchanged, 0);
 
         // All were clean.
-        let mut clean = CleanStacks { runs_until: Timestamp::from_secs(1), ..CleanStacks::default() };
+        let mut clean = CleanStacks { runs_until: Timestamp::from_secs(60), ..CleanStacks::default() };
         for unit in &units {
             if let Owner::Stack(key) = &unit.owner {
                 let stack = CleanStack::new(&unit.objects, vec![secret.clone()]);
@@ -267,9 +267,10 @@ mod tests {
     }
 
     #[test]
-    fn a_document_from_the_second_in_which_the_last_scrub_began_is_examined() {
+    fn l9_a_document_that_the_last_scrub_may_have_missed_is_examined() {
         let mut inventory = Inventory::default();
-        for (run, second) in [("before", 6), ("meanwhile", 7), ("after", 8)] {
+        // The last scrub began at 7.2 s by its own clock. A clock of S3 that is a little behind showed 6.9 s then.
+        for (run, second) in [("before", 5), ("skewed", 6), ("meanwhile", 7), ("after", 8)] {
             let result = object(&format!("runs/{run}/result.json"), "", Timestamp::from_secs(second));
             let plan = object(&format!("runs/{run}/Api/eu-west-1/plan.json"), "", Timestamp::EPOCH);
             inventory.add(result, "cdkd", &region());
@@ -280,7 +281,10 @@ mod tests {
         let (units, _) =
             inventory.into_changed_units(&Selection::default(), &[(region(), clean)].into(), |_| false);
 
-        assert_eq!(owners(&units), ["Api (eu-west-1) 3", "run after of 1", "run meanwhile of 1"]);
+        assert_eq!(
+            owners(&units),
+            ["Api (eu-west-1) 4", "run after of 1", "run meanwhile of 1", "run skewed of 1"]
+        );
     }
 
     #[test]
