@@ -33,7 +33,7 @@ const MAX_NAMES_IN_REFUSAL: usize = 20;
 /// Deletes the storage, or in a dry run only lists what would be deleted.
 ///
 /// The response has a `message` and `done`, which is true once nothing is left to delete. `deleted` lists what is gone.
-/// In a dry run, or if the time has run out, `would` lists what is to be deleted instead.
+/// In a dry run, or if the deletion is unfinished, `would` lists what is to be deleted instead.
 pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {
     let state_bucket = Bucket::for_state(invocation).await?;
     if !state_bucket.exists().await? {
@@ -67,12 +67,12 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
 
     // Emptying a large bucket may take several invocations.
     if let Some(region_storage) = &region_storage
-        && region_storage.delete().await? == Deletion::OutOfTime
+        && region_storage.delete().await? == Deletion::Unfinished
     {
         return Ok(unfinished_response(&to_delete));
     }
     if payload.include_state_bucket
-        && empty_and_delete(invocation, &state_bucket).await? == Deletion::OutOfTime
+        && empty_and_delete(invocation, &state_bucket).await? == Deletion::Unfinished
     {
         return Ok(unfinished_response(&to_delete));
     }
@@ -90,7 +90,8 @@ fn unfinished_response(to_delete: &[String]) -> Value {
 #[derive(PartialEq, Eq)]
 enum Deletion {
     Done,
-    OutOfTime,
+    /// The time has run out, or an object was written meanwhile. The next invocation goes on.
+    Unfinished,
 }
 
 /// The asset storage of one region, and which of its parts cdkd may delete.
@@ -164,8 +165,8 @@ impl<'a> RegionStorage<'a> {
             buckets.push(asset_bucket);
         }
         for bucket in &buckets {
-            if empty_and_delete(invocation, bucket).await? == Deletion::OutOfTime {
-                return Ok(Deletion::OutOfTime);
+            if empty_and_delete(invocation, bucket).await? == Deletion::Unfinished {
+                return Ok(Deletion::Unfinished);
             }
         }
 
@@ -184,10 +185,13 @@ async fn empty_and_delete(invocation: &Invocation, bucket: &Bucket<'_>) -> Resul
     let has_time = || !invocation.time_left(TIME_MARGIN).is_zero();
     let is_empty = bucket.delete_all_objects(has_time).await?;
     if !is_empty {
-        return Ok(Deletion::OutOfTime);
+        return Ok(Deletion::Unfinished);
     }
-    bucket.delete().await?;
-    Ok(Deletion::Done)
+
+    // The event of the last destroy may have written an index since. But a new object could also be the record of a new
+    // stack, so the bucket is not emptied again before the next invocation has checked that nothing needs it.
+    let is_gone = bucket.delete_if_empty().await?;
+    Ok(if is_gone { Deletion::Done } else { Deletion::Unfinished })
 }
 
 /// Fails while something may still need the storage: a record or a CloudFormation stack that names it, an unreadable

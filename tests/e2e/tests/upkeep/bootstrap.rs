@@ -1,10 +1,12 @@
 //! The function `cdkd-bootstrap` creates, describes and deletes the asset storage of a region. Nothing else
 //! creates it.
 
-use cdkd_e2e::{App, Stack, World, world};
-use cdkd_fault_proxy::FaultRule;
+use cdkd_e2e::{App, Gate, Stack, World, world};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{ACCOUNT, Error, Json, Options};
 use serde_json::{Value, json};
+
+use crate::deploys::turns::wait_until;
 
 fn bootstrap(world: &World, payload: &Value) -> Value {
     world.aws.api().invoke("cdkd-bootstrap", payload).unwrap()
@@ -268,6 +270,37 @@ fn a18_storage_goes_in_the_safe_order_and_not_while_a_record_needs_it() {
 }
 
 #[test]
+fn a18_a_late_index_goes_with_the_state_bucket_and_a_late_record_keeps_it() {
+    let world = World::start(Options::default());
+    let _quiet = world.quiet();
+    let api = world.aws.api();
+    let state = world.aws.state_bucket();
+    let all = json!({"action": "destroy", "includeStateBucket": true});
+
+    // The object is written when the function has emptied the bucket, and is about to delete it.
+    let destroy_while_writing = |key: &str| {
+        let deleting = Gate::for_all(&world, FaultRule::on("s3", "DeleteBucket"), When::Before);
+        std::thread::scope(|scope| {
+            let destroy = scope.spawn(|| bootstrap(&world, &all));
+            deleting.wait();
+            api.put_object(state, key, b"{}").unwrap();
+            drop(deleting);
+            destroy.join().unwrap()
+        })
+    };
+
+    let record = "cdkd/Late/us-east-1/state.json";
+    assert_eq!(destroy_while_writing(record)["done"], false);
+    refused(&world, &all, "AssetStorageInUse");
+    assert!(api.get_object(state, record).unwrap().is_some());
+    api.delete_object(state, record).unwrap();
+
+    assert_eq!(destroy_while_writing("cdkd/_index/us-east-1/exports.json")["done"], false);
+    wait_until("the storage is deleted", || bootstrap(&world, &all)["done"] == true);
+    assert!(!api.bucket_exists(state).unwrap());
+}
+
+#[test]
 fn a18_an_estate_without_records_goes_whole_and_can_be_made_again() {
     let world = World::start(Options::default());
     let state = world.aws.state_bucket();
@@ -279,8 +312,8 @@ fn a18_an_estate_without_records_goes_whole_and_can_be_made_again() {
     let cause = refused(&world, &all, "AssetStorageInUse");
     assert!(cause["message"].as_str().unwrap().contains("cdkd/Last/us-east-1/state.json"), "{cause}");
     world.destroy("Last");
-    let done = bootstrap(&world, &all);
-    assert_eq!(done["done"], true, "{done}");
+    // The event of the destroy may still write the index, and the function then asks to be invoked again.
+    wait_until("the storage is deleted", || bootstrap(&world, &all)["done"] == true);
     assert!(!world.aws.api().bucket_exists(state).unwrap());
     assert!(!world.aws.api().bucket_exists(&names("us-east-1").0).unwrap());
 

@@ -58,13 +58,20 @@ impl Bucket<'_> {
             .detail("awsCode", error.code.unwrap_or_default()))
     }
 
-    /// Deletes the bucket, which has to be empty. It is no error if it does not exist.
-    pub async fn delete(&self) -> Result<()> {
+    /// Deletes the bucket unless it has objects. Returns whether it is gone, which it also is if it did not exist.
+    pub async fn delete_if_empty(&self) -> Result<bool> {
         let request = self.s3.delete_bucket().bucket(self.name).expected_bucket_owner(self.account);
-        match request.send().await.map_err(|error| Failure::from_sdk(&error)) {
-            Err(failure) if failure.status != Some(404) => Err(self.error_for(failure, "delete")),
-            _ => Ok(()),
+        let Err(error) = request.send().await else { return Ok(true) };
+        let failure = Failure::from_sdk(&error);
+        if failure.status == Some(404) {
+            return Ok(true);
         }
+
+        // If the listing shows nothing to delete, the caller would try again for ever.
+        if failure.code == "BucketNotEmpty" && !self.first_page_of_versions().await?.is_empty() {
+            return Ok(false);
+        }
+        Err(self.error_for(failure, "delete"))
     }
 }
 

@@ -121,7 +121,7 @@ async fn invoke(payload: &Value, config: &Config, terminal: &Terminal) -> Result
         return Ok(None);
     }
     let client = connect(config, terminal).await?;
-    // An invocation that runs out of time responds with `"done": false`, and the next one continues its work.
+    // An invocation that cannot finish responds with `"done": false`, and the next one continues its work.
     let response = loop {
         let response = client.invoke(FUNCTION, payload).await?;
         if response["done"] != false {

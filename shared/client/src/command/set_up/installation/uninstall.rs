@@ -176,7 +176,7 @@ async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
         let is_last_region = position + 1 == regions.len();
         let payload = json!({ "action": "destroy", "region": region, "includeStateBucket": is_last_region });
         terminal.status(&format!("deleting the storage of {region}"));
-        // An invocation that runs out of time is continued by the next one.
+        // An invocation that cannot finish is continued by the next one.
         while client.invoke("cdkd-bootstrap", &payload).await?["done"] == false {}
     }
     Ok(())
