@@ -188,8 +188,8 @@ async fn empty_and_delete(invocation: &Invocation, bucket: &Bucket<'_>) -> Resul
         return Ok(Deletion::Unfinished);
     }
 
-    // The event of the last destroy may have written an index since. But a new object could also be the record of a new
-    // stack, so the bucket is not emptied again before the next invocation has checked that nothing needs it.
+    // An object may have been written since, such as the index that is rebuilt after a stack is destroyed. It could also be
+    // the record of a new stack, so the bucket is not emptied again here. The next invocation first checks for records.
     let is_gone = bucket.delete_if_empty().await?;
     Ok(if is_gone { Deletion::Done } else { Deletion::Unfinished })
 }

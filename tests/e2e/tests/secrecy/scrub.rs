@@ -124,8 +124,8 @@ fn scrub(world: &World, input: &Value) -> cdkd_e2e::Run {
     world.run("cdkd-scrub", input)
 }
 
-/// Waits until the next scrub can remember all documents of runs as examined. It goes by the time of their write, which is
-/// too coarse for those of the last two seconds.
+/// Waits until the next scrub can remember all documents of runs as examined. A scrub remembers only those that were written
+/// at least two seconds before it began.
 fn let_documents_of_runs_age() {
     std::thread::sleep(Duration::from_secs(2));
 }

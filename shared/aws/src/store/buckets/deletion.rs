@@ -58,7 +58,7 @@ impl Bucket<'_> {
             .detail("awsCode", error.code.unwrap_or_default()))
     }
 
-    /// Deletes the bucket unless it has objects. Returns whether it is gone, which it also is if it did not exist.
+    /// Deletes the bucket unless it has objects. Returns true if it was deleted or did not exist.
     pub async fn delete_if_empty(&self) -> Result<bool> {
         let request = self.s3.delete_bucket().bucket(self.name).expected_bucket_owner(self.account);
         let Err(error) = request.send().await else { return Ok(true) };
@@ -67,7 +67,8 @@ impl Bucket<'_> {
             return Ok(true);
         }
 
-        // If the listing shows nothing to delete, the caller would try again for ever.
+        // Another try helps only if there are objects to delete. Otherwise the error is returned, so that the caller does not
+        // try for ever.
         if failure.code == "BucketNotEmpty" && !self.first_page_of_versions().await?.is_empty() {
             return Ok(false);
         }

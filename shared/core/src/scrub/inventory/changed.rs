@@ -9,8 +9,8 @@ use crate::input::selection::Selection;
 use crate::name::Region;
 use crate::scrub::clean::{CleanStacks, SecretVersions};
 
-/// How much older than it is a document of a run can look to a scrub. S3 rounds the time of a write down to whole seconds, and
-/// the other second allows for clocks that differ (requirement L9).
+/// A document of a run counts as examined only if it was written at least this long before a scrub began. One second is for
+/// S3, which rounds the time of a write down, and one is for clocks that differ (requirement L9).
 const WRITE_TIME_MARGIN: Duration = Duration::from_secs(2);
 
 impl Inventory {
