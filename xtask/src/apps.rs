@@ -139,14 +139,15 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
     let before = inventory()?;
     // The installation and what earlier applications have left do not belong to this one.
     let ignored: Ignored = Picture::take(aws.api(), &Ignored::new())?.resources.into_keys().collect();
-    let plan = aws.deploy(&json!({ "assembly": assembly, "options": { "dryRun": true } }))?;
+    let plan =
+        aws.deploy(&json!({ "assembly": assembly, "stacks": ["**"], "options": { "dryRun": true } }))?;
     row.failure = failure("plan", &plan);
     if row.failure.is_some() {
         return Ok(row);
     }
 
     let began = Instant::now();
-    row.failure = failure("deploy", &aws.deploy(&json!({ "assembly": assembly }))?);
+    row.failure = failure("deploy", &aws.deploy(&json!({ "assembly": assembly, "stacks": ["**"] }))?);
     row.seconds[0] = began.elapsed().as_secs_f32();
 
     let stacks = stacks(aws)?;
@@ -160,7 +161,7 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
         };
         let checked = app.check_stays_unchanged(resources, || {
             let began = Instant::now();
-            let outcome = aws.deploy(&json!({ "assembly": assembly }))?;
+            let outcome = aws.deploy(&json!({ "assembly": assembly, "stacks": ["**"] }))?;
             row.seconds[1] = began.elapsed().as_secs_f32();
             match &outcome.output {
                 Some(answer) if answer["outcome"] == "unchanged" => Ok(()),
@@ -218,7 +219,8 @@ fn deploy_edited(aws: &LocalAws, folder: &Path, edit: &dyn Fn(&mut Value)) -> Re
     }
 
     let assembly = aws.upload_zip(&archive.zip(1)?)?;
-    let outcome = aws.deploy(&json!({ "assembly": assembly, "stackTags": { "attempt": "second" } }))?;
+    let outcome =
+        aws.deploy(&json!({ "assembly": assembly, "stacks": ["**"], "stackTags": { "attempt": "second" } }))?;
     failure("deploy", &outcome).map_or(Ok(()), |(_, why)| Err(why))
 }
 

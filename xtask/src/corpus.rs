@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assembly::manifests::asset_manifest::AssetManifest;
 use cdkd_core::assembly::source::{Source, open};
-use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{Request, SelectedStack};
 use cdkd_core::assets::rewrite::Constants;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
@@ -158,7 +157,6 @@ pub fn stacks_in(folder: &Path) -> cdkd_core::Result<Vec<SelectedStack>> {
     let request = |account: &str| {
         Ok::<_, Error>(Request {
             publish_only: false,
-            exporters: Exporters::All,
             stacks: Vec::new(),
             exclusively: false,
             region: REGION.parse()?,

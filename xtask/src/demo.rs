@@ -93,9 +93,11 @@ impl Demo {
             there == first.len(),
         );
 
-        println!("\n3. Plan a change, and deploy it: an update, a replacement, a removal");
-        self.command(&["plan", CHANGED_APP, STACK])?;
-        self.command(&["deploy", CHANGED_APP, STACK])?;
+        println!(
+            "\n3. Plan a change, and deploy it: an update, a removal, and a queue that is replaced only if it is named"
+        );
+        self.refuse(&["plan", CHANGED_APP, STACK], "DataLossRefused")?;
+        self.command(&["deploy", CHANGED_APP, STACK, "--allow-data-loss", "WebApp/Audit"])?;
         let second = self.things()?;
         self.check_change(&first, &second)?;
 

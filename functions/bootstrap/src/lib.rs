@@ -17,7 +17,7 @@ use cdkd_aws::edge::parse_payload;
 use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker::{Marker, check_not_reserved, choose_storage};
 use cdkd_core::assets::table::Storage;
-use cdkd_core::input::{check_fields, forms, with_warnings};
+use cdkd_core::input::{check_fields, forms};
 use cdkd_core::name::Region;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
@@ -68,18 +68,17 @@ enum Action {
 
 /// Handles one request. The module documentation describes the input.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let warnings = check_fields(&payload, &forms::BOOTSTRAP)?;
+    check_fields(&payload, &forms::BOOTSTRAP)?;
     let payload: Payload = parse_payload(payload, "bootstrap")
         .map_err(|error| error.hint("`action` is `create`, `info` or `destroy`"))?;
 
     let region = target_region(&payload, &invocation)?;
 
-    let response = match payload.action {
+    match payload.action {
         Action::Create => create(&payload, &invocation, &region).await,
         Action::Info => info::info(&invocation).await,
         Action::Destroy => destroy::destroy(&payload, &invocation, &region).await,
-    }?;
-    Ok(with_warnings(response, &warnings))
+    }
 }
 
 /// Returns the region that the payload names, or else the region of the installation.

@@ -15,7 +15,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::assets::published::PublishedAssets;
 use cdkd_core::assets::table::Storage;
 use cdkd_core::garbage::{Count, Protection, Reason, StoredAsset, count, images, parse_age};
-use cdkd_core::input::{check_fields, forms, with_warnings};
+use cdkd_core::input::{check_fields, forms};
 use cdkd_core::name::Region;
 use cdkd_core::text::several;
 use cdkd_core::timestamp::Timestamp;
@@ -68,11 +68,11 @@ struct ReportedAsset<'a> {
 
 /// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let warnings = check_fields(&payload, &forms::COLLECT_GARBAGE)?;
+    check_fields(&payload, &forms::COLLECT_GARBAGE)?;
     let hint = "invoke the function with a payload such as `{\"region\": \"eu-west-1\", \"olderThan\": \"30d\"}`, with `\"dryRun\": \
         true` to change nothing";
     let payload: Payload = parse_payload(payload, "collect-garbage").map_err(|error| error.hint(hint))?;
-    Ok(with_warnings(clean_region(payload, invocation).await?, &warnings))
+    clean_region(payload, invocation).await
 }
 
 /// Collects the garbage of one region, and returns the response.

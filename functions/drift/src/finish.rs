@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.
 pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> {
     let plan = invocation.runs.documents(run).read::<CheckPlan>().await?;
-    let mut report = Report { stacks: Vec::new(), warnings: plan.warnings.clone() };
+    let mut report = Report { stacks: Vec::new(), warnings: Vec::new() };
     for batch in 0..plan.batches {
         report.stacks.extend(results_of_batch(invocation, run, batch).await?);
     }

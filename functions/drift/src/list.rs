@@ -13,7 +13,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::{Run, RunOperation};
 
 pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Result<Listed> {
-    let DriftInput { selection, accept, fail, warnings } = DriftInput::parse(&payload.input)?;
+    let DriftInput { selection, accept, fail } = DriftInput::parse(&payload.input)?;
     let run = Run::new(payload.execution, payload.name, RunOperation::Drift);
     let catalog = invocation.catalog.list().await?;
     // The resources of nested stacks are checked with those of their parents.
@@ -35,7 +35,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         let digest = documents.write_part(&number.to_string(), &document).await?;
         references.push(BatchRef { run: run.clone(), batch: number, digest });
     }
-    let plan = CheckPlan { execution: run.execution.clone(), fail, batches: references.len(), warnings };
+    let plan = CheckPlan { execution: run.execution.clone(), fail, batches: references.len() };
     Ok(Listed { run: documents.write(&plan).await?, batches: references })
 }
 

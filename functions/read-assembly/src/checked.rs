@@ -5,7 +5,6 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, StackValues};
-use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{Request, Selection};
 use cdkd_core::error::{Cause, Kind};
 use cdkd_core::input::expiry::Expiry;
@@ -29,7 +28,7 @@ use crate::adoption::Adoption;
 use crate::macros::{self, Expanded};
 use crate::origin::Origin;
 use crate::templates::Templates;
-use crate::{check, owners};
+use crate::{check, owners, redeploy};
 
 /// The results of the checks, from which the documents of the run are written.
 pub(crate) struct Findings<'f> {
@@ -81,9 +80,6 @@ pub(crate) async fn select(
         account: invocation.settings.account.clone(),
         parameters: input.parameters.clone(),
         publish_only: input.options.publish_only,
-        // A selected stack may import an export of another stack in the app, which is then selected too. For an
-        // uploaded assembly, `StoredAssembly::select` narrows this to the exports that are not deployed yet.
-        exporters: Exporters::All,
     };
 
     let deployed_exports = View::before_task(invocation, run, &input.options);
@@ -112,6 +108,9 @@ pub(crate) async fn expand_and_check<'i>(
     // Deploying a saved plan must use the same macro expansions as the dry run that made the plan.
     let expanded_by = saved_plan.and_then(|plan| plan.expanded_by.as_ref()).unwrap_or(&run.execution).clone();
     let macros = Box::pin(macros::expand(invocation, run, &expanded_by, &mut selection, input)).await?;
+    if input.import_only {
+        Box::pin(keep_only_imports(invocation, &mut selection, input)).await?;
+    }
 
     // Check the input and the templates.
     input.parameters.check_stacks_are_selected(&selection, Code::UnknownParameter, "parameters")?;
@@ -159,6 +158,24 @@ pub(crate) async fn expand_and_check<'i>(
     let stacks =
         SourceStacks { input, account, selection, members, records, emptied, rollback: rollback_stacks };
     Ok((stacks, Findings { templates, upload, task, constructs, adoption, macros, expanded_by, refusals }))
+}
+
+/// Gives each stack its deployed templates, with the resources to import added.
+async fn keep_only_imports(
+    invocation: &Invocation,
+    selection: &mut Selection,
+    input: &DeployInput,
+) -> Result<()> {
+    let records = owners::read_records(invocation, selection).await?;
+    for (stack, (key, record)) in selection.stacks.iter_mut().zip(records) {
+        let mut deployed = None;
+        if record.is_some_and(|record| !record.is_new()) {
+            deployed = Some(redeploy::read_stack(invocation, &key, &[]).await?.stack);
+        }
+        let imported = input.resources_to_import.resources_for(stack.names());
+        stack.keep_only_imports(deployed, imported.keys())?;
+    }
+    Ok(())
 }
 
 /// Returns what the input asks of the run as a whole.

@@ -14,7 +14,6 @@ use cdkd_core::run::documents::first_items;
 use cdkd_core::run::guards::ApprovedPlan;
 use cdkd_core::run::guards::rules::Rules;
 use cdkd_core::run::guards::saved_plan::SavedPlan;
-use cdkd_core::run::plan::judge_owners;
 use cdkd_core::run::selection::{RunStacks, StackSettings};
 use cdkd_core::run::{Run, id_in_run};
 use serde_json::Value;
@@ -63,15 +62,13 @@ pub(crate) async fn write(
 
     let (stack_configs, templates_to_write) = stack_settings.configs(run);
 
-    // `keep_owners` forbids taking a stack from the app that owns it. The records are enough to check that, so the
-    // deploy is refused here, before assets are published or locks are taken.
-    let deploys_without_saved_plan = !run.dry_run && approved.is_none();
-    if input.keep_owners && deploys_without_saved_plan {
-        judge_owners(&stack_configs, &stacks.records)?;
-    }
     task.stacks = stack_configs;
 
     let selection = &stacks.selection;
+    let has_several_stages = selection.stacks.iter().any(|stack| stack.stage != selection.stacks[0].stage);
+    if has_several_stages && input.options.stack_concurrency.is_none() {
+        task.stages.clone_from(&selection.stages);
+    }
     let stack_keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
 
     // The administrator's rules travel with the run, if they cover any of its stacks.
@@ -96,7 +93,7 @@ pub(crate) async fn write(
         task: Task::Deploy(task),
         levels: levels(selection),
         notices: selection.notices.clone(),
-        warnings: [&input.warnings[..], &selection.warnings[..], &adoption.warnings[..]].concat(),
+        warnings: [&selection.warnings[..], &adoption.warnings[..]].concat(),
     };
 
     let assembly_document = AssemblyDocument {
@@ -117,7 +114,7 @@ pub(crate) async fn write(
         // The response has room only for the first notices and warnings. `assembly.json` has all of them.
         notices: first_items(&assembly_document.config.notices),
         warnings: first_items(&assembly_document.config.warnings),
-        levels: assembly_document.config.levels,
+        levels: assembly_document.config.turns(),
         // A run that converts stacks of the npm tool `cdkd` gets its response from `origin.rs` instead.
         tool_stacks: Vec::new(),
     })

@@ -87,8 +87,8 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
         && earlier_selection.must_be_kept(&invocation, &input).await?
     {
         // The `assembly.json` of the first call has the notices and warnings.
-        let (no_notices, no_warnings) = (Vec::new(), Vec::new());
-        return respond(&Response::without_stacks(earlier_selection.run.clone(), no_notices, no_warnings));
+        let no_notices = Vec::new();
+        return respond(&Response::without_stacks(earlier_selection.run.clone(), no_notices));
     }
 
     let rolls_back_last_deploy =
@@ -153,7 +153,7 @@ struct Response {
 
 impl Response {
     /// Creates the response of a run that deploys no template, or that keeps the stacks of its first call.
-    const fn without_stacks(run: Run, notices: Vec<String>, warnings: Vec<String>) -> Self {
+    const fn without_stacks(run: Run, notices: Vec<String>) -> Self {
         Self {
             run,
             levels: Vec::new(),
@@ -161,7 +161,7 @@ impl Response {
             cloudformation_stacks: Vec::new(),
             tool_stacks: Vec::new(),
             notices,
-            warnings,
+            warnings: Vec::new(),
         }
     }
 }

@@ -68,7 +68,7 @@ pub(crate) async fn read<'i>(
         AssemblySource::History(rollback_to) => {
             // After an alarm, a deploy rolls itself back, and starts a run that only reports how that has ended.
             if let Some(notice) = rollback::report_of_alarm_rollback(invocation, run).await? {
-                let response = Response::without_stacks(run.clone(), vec![notice], input.warnings.clone());
+                let response = Response::without_stacks(run.clone(), vec![notice]);
                 return Ok(Found::NoTemplates(Box::new(response)));
             }
 
@@ -93,8 +93,7 @@ async fn read_adopted_stacks(
     region: Region,
 ) -> Result<Found<'static>> {
     check_size(input.stacks.len(), MOST_ADOPTED)?;
-    let response_with_notices =
-        |notices| Response::without_stacks(run.clone(), notices, input.warnings.clone());
+    let response_with_notices = |notices| Response::without_stacks(run.clone(), notices);
 
     // Stacks of the separate `cdkd` command line tool already have state records, which only have to be converted.
     let tool_stacks = tool::stacks_to_convert(invocation, &input.stacks, &region).await?;

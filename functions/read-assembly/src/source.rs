@@ -11,7 +11,7 @@ use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::archive::parts::Parts;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::source::assembly_not_found;
-use cdkd_core::assembly::stacks::select::Exporters;
+use cdkd_core::assembly::stacks::select::missing_exports_error;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::assets::mode::{CDK_JSON, uses_cdk_bootstrap_assets};
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget};
@@ -93,28 +93,36 @@ impl<'a> StoredAssembly<'a> {
         uses_cdk_bootstrap_assets(choice_of_input, cdk_json.as_deref())
     }
 
-    /// Selects the stacks. A stack that is related to them only by an export name is added only if that export is not
-    /// deployed yet. Otherwise the run would deploy changes to that stack that nobody asked for.
+    /// Selects the stacks. Fails if they import an export by its name that only an unselected stack of the app can provide.
     ///
-    /// For example, the user selects `Api`, which imports the name `VpcId` that `Network` exports. `Network` joins the
-    /// run only if no deployed stack has `VpcId`. It may import further missing exports, so the selection is repeated
+    /// For example, the user selects `Api`, which imports the name `VpcId` that `Network` exports. If no deployed stack
+    /// has `VpcId`, the hint names both stacks. `Network` may import further missing exports, so the selection is repeated
     /// until it finds no new one.
-    pub async fn select(&self, request: Request, deployed_stacks: &View<'_>) -> Result<Selection> {
-        let mut missing_exports = BTreeSet::new();
-        loop {
-            let exporters = Exporters::OfMissing(missing_exports.clone());
-            let selection = self.read_selection(Request { exporters, ..request.clone() }).await?;
+    pub async fn select(&self, mut request: Request, deployed_stacks: &View<'_>) -> Result<Selection> {
+        let mut selection = self.read_selection(request.clone()).await?;
+        request.stacks = request.patterns().into_iter().map(str::to_owned).collect();
 
+        let mut missing_exports = BTreeSet::new();
+        while !request.publish_only {
             let count_before = missing_exports.len();
             for export in &selection.expected_exports {
-                if !deployed_stacks.has_export(&export.producer.region, &export.name).await? {
-                    missing_exports.insert(export.clone());
+                if deployed_stacks.has_export(&export.producer.region, &export.name).await? {
+                    continue;
                 }
+                missing_exports.insert(export.clone());
+                let path = selection.stack_paths.get(&export.producer);
+                request.stacks.extend(path.filter(|path| !request.stacks.contains(path)).cloned());
             }
-
             if missing_exports.len() == count_before {
-                return Ok(selection);
+                break;
             }
+            selection = self.read_selection(request.clone()).await?;
+        }
+
+        if missing_exports.is_empty() {
+            Ok(selection)
+        } else {
+            Err(missing_exports_error(&missing_exports, &request.stacks))
         }
     }
 

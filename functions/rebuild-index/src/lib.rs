@@ -18,7 +18,7 @@ use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
 use cdkd_aws::store::catalog::{DeletedRecords, ExtractRead};
-use cdkd_core::input::{check_fields, forms, with_warnings};
+use cdkd_core::input::{check_fields, forms};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::references::extract::UnindexedRecord;
@@ -38,14 +38,14 @@ pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
         return handle_events(&event, &invocation).await;
     }
 
-    let warnings = check_fields(&event, &forms::REBUILD_INDEX)?;
+    check_fields(&event, &forms::REBUILD_INDEX)?;
     let region = event["region"].as_str().map(str::parse::<Region>).transpose()?;
     if region.is_none() && event["all"] != true {
         return Err(Error::new(Code::InvalidInput, "the payload of rebuild-index names nothing to rebuild")
             .hint("invoke the function with `{\"region\": \"eu-west-1\"}` or `{\"all\": true}`"));
     }
 
-    Ok(with_warnings(rebuild(region.as_ref(), &invocation).await?, &warnings))
+    rebuild(region.as_ref(), &invocation).await
 }
 
 /// Updates the documents for the records that the events name. Returns the messages that the queue has to deliver

@@ -40,7 +40,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::edge::large_runs::{next_wave, with_wave_queue};
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
-use cdkd_core::input::{check_fields, forms, with_warnings};
+use cdkd_core::input::{check_fields, forms};
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::timestamp::Timestamp;
@@ -125,17 +125,16 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // People invoke these actions too, and may misspell a field. The state machines write the payloads of all others.
     // So a payload without an action comes from a person. It is checked like `unlock`, and cannot be parsed below.
-    let warnings = match payload["action"].as_str() {
+    match payload["action"].as_str() {
         Some("unlock") | None => check_fields(&payload, &forms::UNLOCK)?,
         Some("restore") => check_fields(&payload, &forms::RESTORE)?,
         Some("sweep") => check_fields(&payload, &forms::SWEEP)?,
         Some("notify") => check_fields(&payload, &forms::NOTIFY)?,
-        Some(_) => Vec::new(),
-    };
+        Some(_) => {}
+    }
 
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(USAGE_HINT))?;
-    let response = carry_out(payload, &invocation).await?;
-    Ok(with_warnings(response, &warnings))
+    carry_out(payload, &invocation).await
 }
 
 async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {

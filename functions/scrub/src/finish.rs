@@ -25,7 +25,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         examined.extend(read_batch_results(invocation, run, batch).await?);
     }
 
-    let mut warnings = plan.warnings.clone();
+    let mut warnings = Vec::new();
     let covers_all_stacks = plan.all;
     if covers_all_stacks {
         // An upload with a secret is the user's file, so no scrub changes it. Its warning is repeated until it is gone.

@@ -54,7 +54,6 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         batches: batch_digests.len(),
         unchanged,
         indexes,
-        warnings: input.warnings,
     };
 
     let run = documents.write(&plan).await?;

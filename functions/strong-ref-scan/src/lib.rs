@@ -11,7 +11,7 @@ mod graph;
 mod step;
 
 use cdkd_aws::Invocation;
-use cdkd_core::input::{check_fields, forms, with_warnings};
+use cdkd_core::input::{check_fields, forms};
 use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::revision::restore::LossReport;
 use cdkd_core::{Code, Error, Result};
@@ -55,7 +55,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         return step::handle(payload, &invocation).await;
     }
 
-    let warnings = check_fields(&payload, &forms::SCAN)?;
+    check_fields(&payload, &forms::SCAN)?;
     let Ok(payload) = serde_json::from_value(payload) else {
         let message = "the payload of strong-ref-scan names neither a stack nor an action";
         return Err(Error::new(Code::InvalidInput, message).hint(
@@ -79,7 +79,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             consumers::scan(&invocation, &producer, exports.as_deref()).await?
         }
     };
-    Ok(with_warnings(response, &warnings))
+    Ok(response)
 }
 
 #[cfg(test)]

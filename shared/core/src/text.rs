@@ -13,6 +13,16 @@ pub fn several(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Joins the first `most` of `parts` and says how many more there are. An error has to fit into the history
+/// of an execution.
+pub fn abridged(parts: &[String], most: usize, separator: &str) -> String {
+    let mut shown: Vec<String> = parts.iter().take(most).cloned().collect();
+    if parts.len() > most {
+        shown.push(format!("and {} more", parts.len() - most));
+    }
+    shown.join(separator)
+}
+
 /// Whether a character could make a terminal do something, or show a text in another order.
 pub fn is_unprintable(letter: char) -> bool {
     match letter {

@@ -135,6 +135,7 @@ impl World {
     /// Removes all documents of cdkd, and the faults and rules that tests have set.
     fn clear(&self) {
         self.aws.fault_proxy().clear_rules();
+        self.aws.api().set_gives_up_data(false);
         for place in ["/_local/faults", "/_local/settings"] {
             self.aws.api().plain(http::Method::DELETE, place, &[]).unwrap();
         }
@@ -144,6 +145,12 @@ impl World {
         for bucket in [self.aws.state_bucket(), self.aws.runs_bucket()] {
             self.aws.api().empty_bucket(bucket).unwrap();
         }
+    }
+
+    /// Gives all later deploys of a test the consent `**`, unless they say something about data themselves. It is for
+    /// tests that replace and delete stateful resources to show something else.
+    pub fn give_up_data(&self) {
+        self.aws.api().set_gives_up_data(true);
     }
 
     /// Uploads an app and returns its address.

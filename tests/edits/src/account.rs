@@ -30,6 +30,8 @@ cp -al "$(cat commit)" "$2" 2>/dev/null || { rm -rf "$2" && cp -a "$(cat commit)
 pub const MAPPING: &str = "moves.json";
 /// The name of the app, without which no stack can be pruned.
 pub const APP_NAME: &str = "shop";
+/// The stacks of the app are in stages, so a command has to name them.
+pub const ALL_STACKS: &str = "**";
 
 pub struct Account {
     aws: LocalAws,
@@ -190,7 +192,9 @@ impl Account {
             parameters: vec!["/cdk-bootstrap/hnb659fds/version".to_owned(), "/shop/Dev/setting".to_owned()],
         };
         let assembly = commit.assembly.to_string_lossy();
-        app.check_stays_unchanged(seed, || self.run(&["deploy", &assembly, "--app-name", APP_NAME]).map(drop))
+        app.check_stays_unchanged(seed, || {
+            self.run(&["deploy", &assembly, ALL_STACKS, "--app-name", APP_NAME]).map(drop)
+        })
     }
 
     pub fn check_password_is_not_stored(&self) -> Result<()> {
@@ -206,7 +210,7 @@ impl Account {
             self.api().delete_object(bucket, key)?;
         }
 
-        match self.run(&["deploy", "--yes"]) {
+        match self.run(&["deploy", ALL_STACKS, "--yes"]) {
             Err(output) if output.contains("StateRecordLost: ") => {}
             Err(output) | Ok(output) => {
                 return Err(format!("a deploy without records was not refused:\n{output}"));

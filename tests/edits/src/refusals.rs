@@ -22,10 +22,20 @@ pub fn remedy(output: &str, commit: &Commit, may_lose_data: bool) -> Result<Reme
     }
     match (error("NotConfirmed"), error("DataLossRefused")) {
         (Some(_), _) if may_lose_data => Ok(Remedy::Approve),
-        (_, Some(error)) if may_lose_data => suggestion(error, "--allow-data-loss"),
+        (_, Some(error)) if may_lose_data => Ok(Remedy::Add(consents_in(error)?)),
         (None, None) => Err("a deploy has failed that CloudFormation would have made".to_owned()),
         _ => Err("a deploy would lose data, although the commit removes and replaces none".to_owned()),
     }
+}
+
+/// Returns the flags with which the command in the hint of a refused loss gives up data.
+pub fn consents_in(refusal: &str) -> Result<Vec<String>> {
+    const FLAG: &str = "--allow-data-loss";
+
+    let (_, hint) = refusal.rsplit_once("DataLossRefused: ").unwrap_or(("", refusal));
+    let command = PrintedCommand::find_all(hint).into_iter().find(|command| command.has_flag(FLAG));
+    let command = command.ok_or_else(|| format!("the hint has no command that gives up data:\n{refusal}"))?;
+    Ok(command.arguments.windows(2).filter(|pair| pair[0] == FLAG).flatten().cloned().collect())
 }
 
 /// Returns what the hint of an error suggests between backticks, if it begins with these words.

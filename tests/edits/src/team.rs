@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use cdkd_test_support::picture::Id;
 
-use crate::account::{APP_NAME, Account, Snapshot};
+use crate::account::{ALL_STACKS, APP_NAME, Account, MAPPING, Snapshot};
 use crate::checks::data::{self, Markers};
 use crate::checks::equal::Description;
 use crate::checks::plan::Plan;
 use crate::checks::{equal, live, plan, restored};
 use crate::failure::FailingStacks;
 use crate::history::Commit;
-use crate::refusals::{Remedy, remedy};
+use crate::refusals::{Remedy, consents_in, remedy};
 use crate::terminal::Terminal;
 use crate::ways::{Additions, Deployer};
 use crate::{Report, Result, Way, alarm, hotfix, rotation};
@@ -71,7 +71,7 @@ impl Team {
     ) -> Result<Vec<String>> {
         self.output.clear();
         let mut arguments = commit.alone.clone();
-        arguments.extend((!arguments.is_empty()).then(|| "--exclusively".to_owned()));
+        arguments.push(if arguments.is_empty() { ALL_STACKS } else { "--exclusively" }.to_owned());
         arguments.extend(commit.updates_consumers.then(|| "--update-consumers".to_owned()));
         arguments.extend(commit.prunes.then(|| "--prune".to_owned()));
         let mut faults = Vec::new();
@@ -92,6 +92,7 @@ impl Team {
                 self.account.run(&[
                     "deploy",
                     &earlier.assembly.to_string_lossy(),
+                    ALL_STACKS,
                     "--app-name",
                     APP_NAME,
                     "--yes",
@@ -110,7 +111,7 @@ impl Team {
         };
         faults.extend(self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?);
         if commit.hint.is_some() {
-            faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);
+            faults.extend(self.deploy_stacks(way, earlier, commit, vec![ALL_STACKS.to_owned()], false)?);
         }
         if commit.rotates_secret {
             rotation::rotate_and_revert(&self.account, &self.deployed.names, commit)?;
@@ -133,7 +134,7 @@ impl Team {
     ) -> Result<Vec<String>> {
         // A running `watch` would deploy the commit by itself.
         self.deployer = Deployer::default();
-        alarm::deploy_and_roll_back(&self.account, commit, arguments)?;
+        alarm::deploy_and_roll_back(&self.account, commit, &self.with_consents(earlier, commit, arguments)?)?;
         let mut after = self.account.snapshot()?;
         let mut faults =
             Vec::from_iter(restored::check_automatic_rollback(&self.deployed, &after, commit).err());
@@ -159,6 +160,7 @@ impl Team {
         let mut faults = Vec::new();
 
         self.account.lose_and_restore_records()?;
+        let arguments = &self.with_consents(earlier, commit, arguments)?;
         let changed = FailingStacks::changed(earlier, commit)?;
         if !changed.is_empty() {
             for deploy in [FailingStacks::deploy, FailingStacks::deploy_and_cancel] {
@@ -175,7 +177,16 @@ impl Team {
             FailingStacks::last(commit)?.deploy(&self.account, commit, arguments)?;
         }
         let half_deployed = self.account.snapshot()?;
-        self.account.run(&["rollback", "--yes"])?;
+        // The stores that the failed release has added need consent. The markers show that no other goes.
+        if let Err(refusal) = self.account.run(&["rollback", "--yes"]) {
+            let consents = consents_in(&refusal)?;
+            self.account.run(
+                &["rollback", "--yes"]
+                    .into_iter()
+                    .chain(consents.iter().map(String::as_str))
+                    .collect::<Vec<_>>(),
+            )?;
+        }
 
         let mut after = self.account.snapshot()?;
         self.markers.check_rollback(api, &half_deployed.picture, &after.names)?;
@@ -187,6 +198,28 @@ impl Team {
         Ok(faults)
     }
 
+    /// Returns the addresses of the stores that a commit may rightly lose.
+    fn at_risk(&self, earlier: &Commit, commit: &Commit) -> BTreeSet<String> {
+        &data::at_risk(earlier, commit) | &data::recreated(earlier, commit, &self.retained)
+    }
+
+    /// Returns the arguments of a deploy that nobody is asked about, with the names of the stores that its commit gives up.
+    fn with_consents(&self, earlier: &Commit, commit: &Commit, arguments: &[String]) -> Result<Vec<String>> {
+        let mut arguments = arguments.to_vec();
+        if self.at_risk(earlier, commit).is_empty() {
+            return Ok(arguments);
+        }
+
+        self.account.check_out(commit)?;
+        let moves = if commit.mapping.is_empty() { "auto" } else { MAPPING };
+        let plan: Vec<&str> =
+            ["plan", "--moves", moves].into_iter().chain(arguments.iter().map(String::as_str)).collect();
+        if let Err(refusal) = self.account.run(&plan) {
+            arguments.extend(consents_in(&refusal)?);
+        }
+        Ok(arguments)
+    }
+
     /// Gives all stacks to CloudFormation and takes them over again. Returns what is not as before.
     fn release_and_adopt(&mut self, deployed: &Commit) -> Result<Vec<String>> {
         self.deployer = Deployer::default();
@@ -194,12 +227,12 @@ impl Team {
         let release: Vec<&str> =
             ["release", "--yes"].into_iter().chain(stacks.iter().map(String::as_str)).collect();
 
-        // The first release has to create the deployment to one bucket and the notifications of another again. From then on, these
+        // The first release has to create the deployment to one bucket, the notifications of another and the seed again. From then on, these
         // remain with CloudFormation.
         if let Err(refusal) = self.account.run(&release) {
             let hints = refusal.split("`--recreate ").skip(1).filter_map(|rest| rest.split('`').next());
             let accepted = hints
-                .filter(|path| path.contains("Pages") || path.ends_with("/Notifications"))
+                .filter(|path| ["Pages", "/Notifications", "Seed"].iter().any(|part| path.contains(part)))
                 .flat_map(|path| ["--recreate", path]);
             self.account.run(&release.iter().copied().chain(accepted).collect::<Vec<_>>())?;
         }
@@ -236,10 +269,7 @@ impl Team {
         arguments: Vec<String>,
         must_be_refused: bool,
     ) -> Result<Vec<String>> {
-        let mut at_risk = BTreeSet::new();
-        if let Some(earlier) = earlier {
-            at_risk = &data::at_risk(earlier, commit) | &data::recreated(earlier, commit, &self.retained);
-        }
+        let at_risk = earlier.map_or_default(|earlier| self.at_risk(earlier, commit));
         let goes_back = earlier.is_some_and(|earlier| goes_back(earlier, commit));
         let mut additions = Additions { arguments, approves_loss: false, goes_back };
         let was_refused = !self.attempt(way, commit, &additions)?;

@@ -6,7 +6,7 @@ use cdkd_test_support::workspace;
 use clap::ValueEnum;
 
 use crate::Result;
-use crate::account::{Account, MAPPING};
+use crate::account::{ALL_STACKS, Account, MAPPING};
 use crate::history::Commit;
 use crate::terminal::Terminal;
 
@@ -72,7 +72,11 @@ impl Deployer {
         }
         if additions.goes_back && way == Way::Terminal {
             // A rollback removes the stacks that did not exist then by itself.
-            let others = additions.arguments.iter().filter(|argument| *argument != "--prune").cloned();
+            let others = additions
+                .arguments
+                .iter()
+                .filter(|argument| !["--prune", ALL_STACKS].contains(&argument.as_str()))
+                .cloned();
             arguments = ["rollback".to_owned()].into_iter().chain(others).collect();
         }
         // For other arguments, `watch` has to be started again.

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use cdkd_core::assembly::Request;
 use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assembly::source::{Source, ZipBytes, open};
-use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::name::RecordKey;
 use cdkd_core::secrets::placeholders::{SecretPlaceholders, lift};
 use cdkd_core::secrets::{dynamic_reference, reference};
@@ -188,7 +187,6 @@ fn check_assembly(input: &[u8]) {
     let request = || {
         Ok::<_, Error>(Request {
             publish_only: false,
-            exporters: Exporters::All,
             stacks: Vec::new(),
             exclusively: false,
             region: "eu-west-1".parse()?,

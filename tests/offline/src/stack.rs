@@ -5,7 +5,7 @@ use cdkd_core::assembly::SelectedStack;
 use cdkd_core::name::{Account, ExportName, RecordKey};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::{DeployTask, RunConfig, StackConfig, Task};
-use cdkd_core::run::plan::{Deployment, ExternalState, Paths, RunPlan};
+use cdkd_core::run::plan::{Deployment, ExternalState, FormerProducers, Paths, RunPlan};
 use cdkd_core::run::stack::{BoundStack, DeployedTemplates, FoundRecords, StackInputs, UnplannedStack};
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::stack_plan::{self, Plan, view};
@@ -128,10 +128,8 @@ impl OfflineStack {
             notices: Vec::new(),
             warnings: Vec::new(),
         };
-        let mut plan = RunPlan::for_single_stack(&config, Deployment { stack, planned });
-        for stack in &mut plan.stacks {
-            stack.paths.clone_from(paths);
-        }
+        let deployment = Deployment { stack, planned };
+        let plan = RunPlan::for_single_stack(&config, deployment, paths.clone(), &FormerProducers::new())?;
         Ok(plan.views(&ExternalState::default()))
     }
 }

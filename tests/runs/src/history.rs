@@ -245,9 +245,6 @@ pub struct Deploy {
     pub tag: Option<u8>,
     #[serde(skip_serializing_if = "is_default")]
     pub notifies: bool,
-    /// The things whose data may go, as a hint has named them.
-    #[serde(skip_serializing_if = "is_default")]
-    pub lost_things: Vec<String>,
     /// Whether queues and things of nobody are taken over if the app has their names.
     #[serde(skip_serializing_if = "is_default")]
     pub adopts_resources: bool,

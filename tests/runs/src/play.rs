@@ -2,6 +2,7 @@
 
 mod accidents;
 mod adoptions;
+mod consent;
 mod hotfixes;
 mod imports;
 mod laws;
@@ -140,7 +141,7 @@ impl Player<'_> {
         };
 
         self.account.lambda.tune(step.tuning);
-        let (run, _) = self.run(intent.clone(), beside, &step.faults).await?;
+        let (run, _) = self.run_with_consent(intent.clone(), beside, &step.faults).await?;
         self.account.lambda.tune(Tuning::default());
         Box::pin(self.destroy_importer(importer)).await?;
         Box::pin(self.run_started()).await?;
@@ -494,7 +495,7 @@ impl Player<'_> {
 
     fn deploy(&mut self, deploy: &Deploy) -> Option<Intent> {
         let app = self.apps.valid(deploy.app);
-        let named: BTreeSet<StackName> =
+        let mut named: BTreeSet<StackName> =
             deploy.stacks.iter().copied().filter(|name| app.contains_key(name)).collect();
         let mut stacks: BTreeSet<_> =
             if named.is_empty() { app.keys().copied().collect() } else { named.clone() };
@@ -510,6 +511,16 @@ impl Player<'_> {
             }
         }
         stacks.first()?;
+        // The manifest does not know the producers of imports by name. The stacks of another app need a consent.
+        let view = &self.checker.view;
+        let owner = if deploy.is_guest { "guest" } else { "app" };
+        let app_name =
+            (deploy.is_named || deploy.prunes || deploy.is_guest).then(|| format!("{owner}-{}", deploy.app));
+        if !named.is_empty() {
+            let is_foreign =
+                |name: &StackName| view.stack(*name).app.is_some() && view.stack(*name).app != app_name;
+            named.extend(stacks.iter().filter(|name| deploy.imports_by_name || is_foreign(name)));
+        }
         let absent: BTreeSet<_> = STACKS
             .into_iter()
             .filter(|name| app_of(*name) == deploy.app && !app.contains_key(name))
@@ -560,12 +571,9 @@ impl Player<'_> {
         for ((name, logical_id), id) in &adopted_things {
             existing[name.to_string()][logical_id] = json!(identifier_in(id));
         }
-        let losses: Vec<_> = may_lose.iter().map(|(address, _)| address).chain(&deploy.lost_things).collect();
+        let losses: Vec<_> = may_lose.iter().map(|(address, _)| address).collect();
         let parameter = deploy.parameter.map(|number| format!("p{number}"));
         let moves = deploy.moves_equal || !mapping.is_empty();
-        let owner = if deploy.is_guest { "guest" } else { "app" };
-        let app_name =
-            (deploy.is_named || deploy.prunes || deploy.is_guest).then(|| format!("{owner}-{}", deploy.app));
         let may_be_renamed = deploy.moves_equal
             && app_name.is_some()
             && stacks.iter().any(|name| !view.stack(*name).has_record);
@@ -577,6 +585,7 @@ impl Player<'_> {
             "notificationArns": deploy.notifies.then(|| [format!("arn:aws:sns:{REGION}:{ACCOUNT}:deploys")]),
             "recreate": recreate.as_ref().map(|pair| [&pair.0]), "allowDataLoss": losses,
             "appName": app_name, "prune": deploy.prunes, "noEarlyCreates": deploy.no_early_creates,
+            "keepOwners": app_name.is_none(), "takeOver": if named.is_empty() { &stacks } else { &named },
             "stopToAsk": deploy.stops_to_ask, "importExistingResources": imports_existing,
             "expireIn": expire_in, "startedBy": format!("team-{}", deploy.app),
             "rollbackTriggers": deploy.alarm.map(|_| json!({ "alarmArns": [ALARM], "monitoringTimeMinutes": 1 })),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cdkd_core::Error;
-use cdkd_core::input::options::{OnExportChange, Options};
+use cdkd_core::input::options::{OnDataLoss, OnExportChange, Options};
 use serde_json::{Value, json};
 
 use crate::app::{Slot, StackName};
@@ -29,6 +29,9 @@ pub enum Command {
     /// CloudFormation or the cdkd command line tool acts.
     Other,
 }
+
+/// The pattern that gives up all data.
+pub const EVERYTHING: &str = "**";
 
 /// What a deploy sets in its stacks besides their templates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -113,6 +116,16 @@ pub struct Intent {
 impl Intent {
     pub fn is_rollback(&self) -> bool {
         self.input.get("rollbackTo").is_some()
+    }
+
+    /// Returns the names and patterns of the resources whose data it gives up.
+    pub fn consents(&self) -> Vec<String> {
+        serde_json::from_value(self.input["allowDataLoss"].clone()).unwrap_or_default()
+    }
+
+    /// Whether not even an expiry gives up data.
+    pub fn is_strict(&self) -> bool {
+        self.options.on_data_loss == OnDataLoss::Refuse
     }
 
     /// Whether cdkd has started it, after an expiry.

@@ -20,7 +20,7 @@ const INPUTS: [(&str, Form); 7] = [
 ];
 
 /// The fields that no history has to have, by the reason.
-const HARMLESS: [(&str, &[&str]); 6] = [
+const HARMLESS: [(&str, &[&str]); 7] = [
     (
         "it makes a run change nothing",
         &["deploy options.dryRun", "destroy dryRun", "scrub dryRun", "collect-garbage dryRun"],
@@ -33,7 +33,19 @@ const HARMLESS: [(&str, &[&str]); 6] = [
         "it only makes a plan assume less, or a collection delete less",
         &["deploy pendingOutputs", "collect-garbage keep"],
     ),
-    ("it only refuses a run before any stack is changed", &["deploy keepOwners"]),
+    (
+        "it only refuses a run before any stack is changed",
+        &[
+            "deploy onlyIfFailed",
+            "deploy git",
+            "deploy git.branch",
+            "deploy git.committedAt",
+            "deploy git.ancestors",
+            "deploy git.dirty",
+            "deploy allowOlderCommit",
+        ],
+    ),
+    ("it only leaves changes out of the template of an ordinary deploy", &["deploy importOnly"]),
     ("a change set refuses the adoption if they are not those that were deployed", &["deploy texts"]),
     ("it only selects among regions", &["drift region", "scrub region", "rebuild-index region"]),
 ];
@@ -55,6 +67,7 @@ fn e48_e50_e51_all_invariants_hold_whatever_options_meet() {
         ["Deploy", "Redeploy", "Rollback", "Destroy", "Adopt", "Release", "Scrub", "Plan", "Upkeep"];
     let others = [
         "Hotfix shown",
+        "a consent to a loss",
         "Deploy stopped",
         "Deploy AlarmTriggered",
         "Deploy RefusedByRule",

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use aws_credential_types::Credentials;
@@ -149,6 +150,8 @@ pub struct Api {
     /// The access key and the secret key. Without them, the client is the root user of the account.
     user: Option<(String, String)>,
     runtime: Arc<Runtime>,
+    /// Whether the deploys of this client and of its clones give up all data.
+    gives_up_data: Arc<AtomicBool>,
 }
 
 impl Api {
@@ -157,6 +160,7 @@ impl Api {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         Ok(Self {
             address: (Ipv4Addr::LOCALHOST, port).into(),
+            gives_up_data: Arc::default(),
             account: ACCOUNT.to_owned(),
             region: REGION.to_owned(),
             user: None,
@@ -202,6 +206,15 @@ impl Api {
     }
 
     /// Returns `http://127.0.0.1:port`.
+    /// Decides whether deploys that say nothing about data get the pattern for all of it.
+    pub fn set_gives_up_data(&self, gives_up: bool) {
+        self.gives_up_data.store(gives_up, Ordering::Relaxed);
+    }
+
+    pub fn gives_up_data(&self) -> bool {
+        self.gives_up_data.load(Ordering::Relaxed)
+    }
+
     pub fn endpoint(&self) -> String {
         format!("http://{}", self.address)
     }

@@ -59,6 +59,15 @@ impl Api {
     }
 
     fn start(&self, machine: &str, name: Option<&str>, input: &Value) -> Result<String> {
+        let mut input = input.clone();
+        let is_silent_on_data = input["allowDataLoss"].is_null() && input["options"]["onDataLoss"].is_null();
+        if self.gives_up_data()
+            && ["cdkd-deploy", "cdkd-plan"].contains(&machine)
+            && is_silent_on_data
+            && input.is_object()
+        {
+            input["allowDataLoss"] = json!(["**"]);
+        }
         let mut request = json!({"stateMachineArn": self.machine_arn(machine), "input": input.to_string()});
         if let Some(name) = name {
             request["name"] = name.into();

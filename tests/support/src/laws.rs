@@ -71,8 +71,11 @@ impl DeployedApp<'_> {
             return Err("the corrected app has changed nothing".to_owned());
         }
 
+        // What the edit has added may go. The comparison shows that nothing else does.
         let stacks = self.stacks.iter().map(String::as_str);
-        self.cdkdctl(&["rollback", "--yes"].into_iter().chain(stacks).collect::<Vec<_>>())?;
+        self.cdkdctl(
+            &["rollback", "--yes", "--allow-data-loss=**"].into_iter().chain(stacks).collect::<Vec<_>>(),
+        )?;
         check_is_as_before("after a rollback")
     }
 

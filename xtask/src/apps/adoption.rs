@@ -142,11 +142,11 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<String> 
     let unadopted = picture()?;
     life.cdkdctl(&["adopt", "--yes"]).map_err(step("adopt"))?;
     check_is_same(&picture()?, &unadopted).map_err(step("adopt"))?;
-    life.cdkdctl(&["diff", "--fail"]).map_err(step("plan"))?;
+    life.cdkdctl(&["diff", "**", "--fail"]).map_err(step("plan"))?;
     life.cdkdctl(&["drift", STACK, "--fail"]).map_err(step("drift"))?;
 
     write_assembly(name, &life.prepared, &edited(&life.prepared.template))?;
-    life.cdkdctl(&["deploy", "--yes"]).map_err(step("edit"))?;
+    life.cdkdctl(&["deploy", "**", "--yes"]).map_err(step("edit"))?;
     check_edit_is_live(&life.prepared.template, &picture()?, &unadopted).map_err(step("edit"))?;
     life.check_stays_unchanged(&installation, created.len()).map_err(step("the same app"))?;
     life.check_failures(name, &installation).map_err(step("failures"))?;
@@ -154,7 +154,7 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<String> 
     let unreleased = picture()?;
     if let Err(refusal) = life.cdkdctl(&["release", STACK, "--yes"]) {
         // Only a stack that cdkd still has shows no difference.
-        if !refusal.starts_with("CannotRelease") || life.cdkdctl(&["diff", "--fail"]).is_err() {
+        if !refusal.starts_with("CannotRelease") || life.cdkdctl(&["diff", "**", "--fail"]).is_err() {
             return Err(format!("release: {refusal}"));
         }
         check_is_same(&picture()?, &unreleased).map_err(step("refused release"))?;
@@ -321,7 +321,7 @@ impl Life {
 
         let stacks = vec![STACK.to_owned()];
         let app = DeployedApp { aws: &self.aws, stacks, types: self.importable_types(), ignored, parameters };
-        app.check_stays_unchanged(seed, || self.cdkdctl(&["deploy", "--yes"]))?;
+        app.check_stays_unchanged(seed, || self.cdkdctl(&["deploy", "**", "--yes"]))?;
         laws::check_password_is_not_stored(&self.aws)
     }
 
@@ -340,7 +340,7 @@ impl Life {
             let mut template = deployed.clone();
             edit(&mut template);
             write_assembly(name, &self.prepared, &template)?;
-            self.cdkdctl(&["deploy", "--yes"])
+            self.cdkdctl(&["deploy", "**", "--yes"])
         })?;
         write_assembly(name, &self.prepared, &deployed).map(drop)
     }

@@ -1,6 +1,6 @@
 //! Gives a template what it lacks without its app: code, handlers, nested templates, and what it looks up in the account.
 
-use cdkd_core::resource_types::{SecondCreate, second_create};
+use cdkd_core::resource_types::is_second_create_harmless;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_test_support::picture::Picture;
@@ -75,7 +75,7 @@ pub fn prepare(mut template: Value) -> Prepared {
                 nested.insert(key, nested_template(properties.get("Parameters"), &attributes));
             }
             _ if properties.contains_key("ServiceToken") => {
-                if second_create(&type_name, &properties.clone().into()) != SecondCreate::Harmless {
+                if !is_second_create_harmless(&type_name, &properties.clone().into()) {
                     properties.insert("StandInOnce".to_owned(), json!("yes"));
                 }
                 properties["ServiceToken"] = json!(format!("arn:aws:lambda:{PLACE}:function:{HANDLER}"));

@@ -11,7 +11,7 @@ const FOR_SEVERAL_ACCOUNTS: [&str; 3] = ["deploy", "diff", "plan"];
 /// The options that change which stacks an app has.
 const OF_APP: [&str; 5] = ["--app", "-a", "--context", "-c", "--region"];
 /// The other options whose value may look like a command, an app or a stack.
-const WITH_VALUE: [&str; 9] = [
+const WITH_VALUE: [&str; 10] = [
     "--allow-data-loss",
     "--app-name",
     "--moves",
@@ -20,6 +20,7 @@ const WITH_VALUE: [&str; 9] = [
     "--profile",
     "--recreate",
     "--role-arn",
+    "--take-over",
     "--to",
 ];
 
@@ -118,10 +119,9 @@ impl CommandLine {
             return false;
         }
 
-        // As in the CDK CLI, `--all` leaves out stages.
-        let without_stages = self.arguments.iter().any(|argument| argument == "--all");
+        // Stages have to be named.
         let mut paths: Vec<String> = stacks.iter().map(|stack| stack.path.clone()).collect();
-        paths.retain(|path| !without_stages || !path.contains('/'));
+        paths.retain(|path| !path.contains('/'));
         if paths.is_empty() {
             return false;
         }
@@ -179,9 +179,9 @@ mod tests {
             [stack("Dev", "111122223333"), stack("Prod", "444455556666"), stack("Qa/Api", "111122223333")];
 
         for (given, expected) in [
-            ("deploy", "deploy Dev Prod Qa/Api"),
+            ("deploy", "deploy Dev Prod"),
             ("diff --all", "diff Dev Prod"),
-            ("deploy --app-name Dev", "deploy --app-name Dev Dev Prod Qa/Api"),
+            ("deploy --app-name Dev", "deploy --app-name Dev Dev Prod"),
             ("deploy Qa/*", "deploy Qa/*"),
             ("watch", "watch"),
         ] {

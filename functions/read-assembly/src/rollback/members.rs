@@ -49,6 +49,7 @@ pub(super) fn describe_stacks(
         // A removed stack has no record any more, and its revision has neither its alarms nor its expiry date. Both are
         // in the history entry of the run that removed the stack, which is the first entry without a revision.
         let mut member = member_settings(scope, &key, &record, revision);
+        member.commit = entries_to_undo.first().and_then(|(_, stored)| stored.found_commit.clone());
         if is_created_again
             && let Some((_, removal)) =
                 entries_to_undo.into_iter().find(|(_, stored)| stored.entry.revision.is_none())

@@ -27,7 +27,6 @@ use std::collections::BTreeMap;
 use cdkd_aws::Invocation;
 use cdkd_aws::store::owners::{Wanted, check_unowned};
 use cdkd_core::assembly::input::DeployInput;
-use cdkd_core::input::options::OnDataLoss;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::log::{Log, RollbackPoint};
 use cdkd_core::run::Run;
@@ -87,7 +86,7 @@ pub(crate) async fn read_stacks(
     let target =
         Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, &invocation.state))
             .await?;
-    let mut notices = notices_of_target(invocation, input, &target, &named, &log).await?;
+    let mut notices = notices_of_target(invocation, &target, &named, &log).await?;
     let Target { attempts, point, .. } = target;
 
     // From here on, the attempts count as one run, with all stacks that any of them has changed.
@@ -106,6 +105,9 @@ pub(crate) async fn read_stacks(
     // The histories of the stacks say which of them have changed since.
     let (mut stacks, warnings) = Box::pin(select_stacks(invocation, &scope)).await?;
     scope.check_app(&stacks)?;
+    if input.only_if_failed && !stacks.is_empty() {
+        Box::pin(attempts.check_has_failed(&log, &invocation.state)).await?;
+    }
     let changed_stack_names = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_other_stacks_of_moves(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
@@ -140,7 +142,6 @@ pub(crate) async fn read_stacks(
 /// Returns the notices that tell the user which deploy the rollback refers to.
 async fn notices_of_target<'l>(
     invocation: &Invocation,
-    input: &DeployInput,
     target: &Target<'l>,
     named: &NamedStacks,
     log: &'l Log,
@@ -156,12 +157,7 @@ async fn notices_of_target<'l>(
 
     // For example, the last deploy has failed and rolled itself back, so there is nothing to undo. The notice then
     // names the deploy that is live, and a command to roll that deploy back.
-    //
-    // `--allow-data-loss` allows the loss of the named resources only. The command in the notice must not allow more,
-    // so it gets `Refuse` in that case.
-    let on_data_loss =
-        if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
-    match Box::pin(attempts.notice_if_nothing_to_undo(named, on_data_loss, log, &invocation.state)).await? {
+    match Box::pin(attempts.notice_if_nothing_to_undo(named, log, &invocation.state)).await? {
         Some(notice_of_live_deploy) => Ok(vec![notice_of_live_deploy]),
         None => Ok(attempts.notices()),
     }

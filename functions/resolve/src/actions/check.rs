@@ -51,16 +51,17 @@ async fn try_check(
     let unchanged = Box::pin(rounds::run::find_unchanged_stacks(reader, run, &plan, stacks)).await;
 
     let has_work = plan.stacks.iter().any(is_unfinished) || unchanged.stacks.len() < stacks.len();
-    if has_work
-        || is_refused(reader, &view, &plan).await?
-        || is_busy_or_has_failed(reader, &keys, &plan).await?
-    {
-        // The deploy goes on. Keep the CloudFormation exports that were read, because a run asks for them only once
-        // (requirement E14).
-        return Ok(go_on(view.keep_foreign_exports(run.clone()).await?));
+    let verdict =
+        if has_work { None } else { Some(survey_and_judge(reader, &view, &plan, Timing::Ahead).await?) };
+    let Some(verdict) = verdict.filter(|verdict| verdict.check().is_ok()) else {
+        return keep_exports_and_go_on(&view, run).await;
+    };
+    if is_busy_or_has_failed(reader, &keys, &plan).await? {
+        return keep_exports_and_go_on(&view, run).await;
     }
 
-    let run = writer.write_document(run, &unchanged).await?;
+    let (run, ()) =
+        futures::try_join!(writer.write_document(run, &unchanged), writer.write_commit_notes(&verdict))?;
     Ok(PrepareResponse {
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
         ..run.into()
@@ -72,9 +73,9 @@ fn go_on(run: Run) -> PrepareResponse {
     run.into()
 }
 
-async fn is_refused(reader: &Reader, view: &View<'_>, plan: &RunPlan<'_>) -> Result<bool> {
-    let verdict = survey_and_judge(reader, view, plan, Timing::Ahead).await?;
-    Ok(verdict.check().is_err())
+/// Keeps the CloudFormation exports that were read, because a run asks for them only once (requirement E14).
+async fn keep_exports_and_go_on(view: &View<'_>, run: &Run) -> Result<PrepareResponse> {
+    Ok(go_on(view.keep_foreign_exports(run.clone()).await?))
 }
 
 /// Whether another run has appeared while the records were read, or the last deploy of a stack has failed. After such a

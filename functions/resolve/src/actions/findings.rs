@@ -96,6 +96,7 @@ impl Findings {
             timeline: None,
             shown: Some(shown),
             plans: Some(plans),
+            refusals: (!refusals.is_empty()).then_some(refusals),
             destroy,
             error: None,
         };

@@ -38,6 +38,7 @@ pub(crate) async fn deploy(
     let watched_since = plan.watches_alarms().then(system::now);
     let verdict = survey_and_judge(reader, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
+    writer.write_commit_notes(&verdict).await?;
 
     let judged = JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early };
     let mut preparation = Preparation::new(run, stacks, judged)?;

@@ -21,6 +21,7 @@ use cdkd_core::run::{Run, StackRef, cancellation, id_in_run};
 use cdkd_core::{Code, Error, Result};
 
 use crate::read::{Reader, TurnDocuments};
+use crate::rounds;
 use crate::rounds::stack::plan_alone;
 use crate::rounds::verdict::survey_and_judge;
 use crate::write::{DeployIntent, Writer};
@@ -69,9 +70,9 @@ pub(crate) async fn deploy(
     if prepared.is_some() {
         prepared_stack.enforce(&mut deployment)?;
     } else {
-        let plan = RunPlan::for_single_stack(&config, deployment);
+        let plan = Box::pin(rounds::run::of_single_stack(reader, run, &config, stack, deployment)).await?;
         summary_to_log = DeploySummary::from_plan(&plan)?;
-        (deployment, prepared_stack) = Box::pin(judge_alone(reader, plan)).await?;
+        (deployment, prepared_stack) = Box::pin(judge_alone(reader, writer, plan)).await?;
     }
 
     // `unplanned` has what the plan was made from, such as the record and the settings of the stack.
@@ -118,11 +119,16 @@ pub(crate) async fn deploy(
 }
 
 /// Checks the plan of a run that has skipped `prepare` because it has only one stack.
-async fn judge_alone(reader: &Reader, plan: RunPlan<'_>) -> Result<(Deployment, PreparedStack)> {
+async fn judge_alone(
+    reader: &Reader,
+    writer: &Writer,
+    plan: RunPlan<'_>,
+) -> Result<(Deployment, PreparedStack)> {
     let mut verdict =
         survey_and_judge(reader, &reader.view_without_cloudformation(), &plan, Timing::BeforeHandshake)
             .await?;
     verdict.check()?;
+    writer.write_commit_notes(&verdict).await?;
 
     let no_stack_error =
         || Error::new(Code::InternalError, "cdkd found no stack in the plan that it saved for this deploy");

@@ -14,8 +14,8 @@ use cdkd_core::provider::single_resource_stack;
 use cdkd_core::references::scan::Scan;
 use cdkd_core::run::guards::alarms::AlarmProblem;
 use cdkd_core::run::plan::{
-    DoomedResource, ExternalState, Paths, Prediction, RequiredReads, RunPlan, SharedWithCloudFormation,
-    Timing, UpdateReads,
+    CommitNotes, DoomedResource, ExternalState, Paths, Prediction, RequiredReads, RunPlan,
+    SharedWithCloudFormation, Timing, UpdateReads,
 };
 use cdkd_core::run::steps::resolve::fixed_names::{names_to_check, predict};
 use cdkd_core::state::Record;
@@ -41,6 +41,7 @@ pub(crate) struct SurveyedState<'v> {
     hotfixes: FoundHotfixes,
     not_imported: Vec<RecordKey>,
     alarm: Option<Result<AlarmProblem>>,
+    commit_notes: CommitNotes,
 }
 
 impl SurveyedState<'_> {
@@ -56,6 +57,7 @@ impl SurveyedState<'_> {
             hotfixes: self.hotfixes.by_stack.clone(),
             not_imported: &self.not_imported,
             alarm: self.alarm.clone(),
+            commit_notes: self.commit_notes.clone(),
             // The review function is asked later, with `Reader::review`.
             review: None,
             now: system::now(),
@@ -79,11 +81,12 @@ impl Reader {
         timing: Timing,
     ) -> Result<SurveyedState<'v>> {
         // A resource that the plan creates may really be moving from a stack whose state record is lost.
-        Box::pin(self.refuse_lost_sources(plan)).await?;
+        let ((), commit_notes) =
+            futures::try_join!(Box::pin(self.refuse_lost_sources(plan)), self.commit_notes(plan))?;
 
         let required = plan.required_reads(timing);
         let not_imported = self.not_imported_by_cloudformation(&required.handed_over).await?;
-        let mut survey = SurveyedState { not_imported, ..SurveyedState::default() };
+        let mut survey = SurveyedState { not_imported, commit_notes, ..SurveyedState::default() };
 
         // Another tool that holds a lock may be about to record an import. The locks are read before the records, so
         // that a tool which finishes between the two reads is seen in at least one of them.
@@ -116,6 +119,14 @@ impl Reader {
             survey.alarm = propagate_if_retryable(alarm_problem)?.transpose();
         }
         Ok(survey)
+    }
+
+    /// Reads the commits that were deployed to the stacks without a change. A note that cannot be parsed counts as none.
+    async fn commit_notes(&self, plan: &RunPlan<'_>) -> Result<CommitNotes> {
+        let keys = plan.keys_of_commit_notes();
+        let notes = each(&keys, |key| self.invocation.aws.store.get(&self.settings().runs_bucket, key)).await;
+        let notes = keys.into_iter().zip(Error::collect(notes)?);
+        Ok(notes.filter_map(|(key, note)| Some((key, serde_json::from_slice(&note?.body).ok()?))).collect())
     }
 
     /// Takes the stacks that the run releases to CloudFormation, and returns each stack that has no resources in

@@ -20,8 +20,7 @@ use cdkd_core::run::documents::config::DeployTask;
 use cdkd_core::run::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::stack::UnplannedStack;
 use cdkd_core::run::steps::resolve::moves::{
-    copy_records_after_moves, dropped_during_search, makes_offers, needs_search, planned_stacks,
-    worth_offering,
+    copy_records_after_moves, dropped_during_search, needs_search, planned_stacks, worth_offering,
 };
 use cdkd_core::run::{Run, StackReason};
 use cdkd_core::stack_plan::Plan;
@@ -31,16 +30,18 @@ use super::stack;
 use crate::read::Reader;
 
 /// Finds the moves, and gives the stacks the state records that they will have afterwards. `allowed_data_loss` names the
-/// resources whose data may be lost, each as `Stack.LogicalId`.
+/// resources whose data may be lost, each as `Stack.LogicalId`. With `makes_offers`, the result also has the moves that
+/// `--moves auto` would make.
 pub(super) async fn search(
     reader: &Reader,
     run: &Run,
     view: &View<'_>,
     task: &DeployTask,
     allowed_data_loss: &[String],
+    makes_offers: bool,
     stacks: &mut [UnplannedStack],
 ) -> Result<Moves> {
-    if !needs_search(run, task, stacks) {
+    if !makes_offers && !needs_search(task, stacks) {
         return Ok(Moves::default());
     }
     let move_requests = &task.requests.moves;
@@ -64,11 +65,10 @@ pub(super) async fn search(
     // about the others.
     let unmade = mover.check_unmade_entries(account)?;
 
-    // Automatic moves may be off. A dry run, or a run that may stop to ask the user, then still *offers* them: it finds
-    // the moves that would have been made, and suggests them.
+    // Automatic moves may be off. They are then *offered*: the run finds the moves that would have been made, and suggests them.
     let mut offered = Vec::new();
     let mut ambiguities = mover.ambiguities.clone();
-    if makes_offers(run, task) && !move_requests.auto {
+    if makes_offers && !move_requests.auto {
         // The search runs on a copy, because offered moves must not change the plan.
         let mut trial_mover = mover.clone();
         trial_mover.is_auto = true;

@@ -8,16 +8,17 @@
 //! An `UnplannedStack` has everything from which a stack's plan is made. A *leftover* is an old resource that an
 //! earlier run failed to delete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::references::View;
+use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::{DeployTask, RunConfig};
 use cdkd_core::run::moves::expiring_stacks;
 use cdkd_core::run::plan::{
-    Deployment, Paths, PlanFeedback, RunPlan, RunPlanner, mark_allowed_leftovers, mark_held_by_leftovers,
-    mark_recreated, qualified_names,
+    Deployment, FormerProducers, Paths, PlanFeedback, RunPlan, RunPlanner, mark_allowed_leftovers,
+    mark_held_by_leftovers, mark_recreated, resources_given_up,
 };
 use cdkd_core::run::stack::UnplannedStack;
 use cdkd_core::run::steps::resolve::fixed_names::importable_names;
@@ -40,32 +41,84 @@ pub(crate) async fn deploy<'c>(
     config: &'c RunConfig,
     stacks: &[StackRef],
 ) -> Result<RunPlan<'c>> {
-    let none_found_yet = ExistingResources::new();
-    let plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &none_found_yet)).await?;
-    if !config.deploy()?.requests.imports_existing {
-        return Ok(plan);
-    }
+    let task = config.deploy()?;
+    let mut extras =
+        Extras { existing: ExistingResources::new(), makes_offers: run.dry_run || task.guards.stops_to_ask };
+    let mut plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &extras)).await?;
 
-    // The input asks to import existing resources: for example, the template adds a bucket whose `BucketName` already
+    // The input may ask to import existing resources: for example, the template adds a bucket whose `BucketName` already
     // exists in the account. Only a plan tells which resources are new, and which names they get. So the run is planned
     // a second time if any of these names exist.
-    let names = importable_names(&plan, &reader.settings().account);
-    let existing = Box::pin(reader.existing_resources(&names)).await?;
-    if existing.is_empty() {
-        return Ok(plan);
+    if task.requests.imports_existing {
+        let names = importable_names(&plan, &reader.settings().account);
+        extras.existing = Box::pin(reader.existing_resources(&names)).await?;
+        if !extras.existing.is_empty() {
+            plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &extras)).await?;
+        }
     }
-    Box::pin(plan_in_rounds(reader, view, run, config, stacks, &existing)).await
+
+    // The refusal of a loss says whether a move would keep the resource.
+    if !extras.makes_offers && plan.has_forbidden_losses() {
+        extras.makes_offers = true;
+        plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &extras)).await?;
+    }
+    Ok(plan)
 }
 
-/// Repeats the planning until the stacks' plans agree. `existing` are resources to import, in addition to those that
-/// the input names.
+/// Returns the plan of a run whose only stack has skipped `prepare`, and is planned already. A stack that keeps its
+/// data and its imports needs no request for that.
+pub(crate) async fn of_single_stack<'c>(
+    reader: &Reader,
+    run: &Run,
+    config: &'c RunConfig,
+    stack: &StackRef,
+    deployment: Deployment,
+) -> Result<RunPlan<'c>> {
+    let task = config.deploy()?;
+    let former_producers = read_former_producers(reader, deployment.former_producers()).await?;
+    let mut paths = Paths::new();
+    if !task.guards.data.allowed.is_empty() {
+        let paths_per_stack = construct_paths(reader, run, std::slice::from_ref(&deployment.stack)).await?;
+        paths.extend(paths_per_stack.into_iter().flatten());
+    }
+
+    let plan = RunPlan::for_single_stack(config, deployment, paths, &former_producers)?;
+    if plan.has_forbidden_losses() {
+        // Only the plan of a whole run can suggest moves in its refusal.
+        let view = reader.view_ahead_of_run(run, task);
+        let with_offers = Box::pin(deploy(reader, &view, run, config, std::slice::from_ref(stack))).await?;
+        Error::all(with_offers.refusals_of_losses())?;
+    }
+    Ok(plan)
+}
+
+/// Reads the *former producers*: the stacks outside the run whose exports or outputs a stack of the run stops using.
+async fn read_former_producers(reader: &Reader, keys: BTreeSet<RecordKey>) -> Result<FormerProducers> {
+    let mut former_producers = FormerProducers::new();
+    for key in keys {
+        if let Some(record) = reader.former_producer(&key).await? {
+            former_producers.insert(key, record);
+        }
+    }
+    Ok(former_producers)
+}
+
+/// What a plan includes beyond the input of its run.
+struct Extras {
+    /// The resources to import, in addition to those that the input names.
+    existing: ExistingResources,
+    /// Whether the plan suggests moves, which costs a search.
+    makes_offers: bool,
+}
+
+/// Repeats the planning until the stacks' plans agree.
 async fn plan_in_rounds<'c>(
     reader: &Reader,
     view: &View<'_>,
     run: &Run,
     config: &'c RunConfig,
     stacks: &[StackRef],
-    existing: &ExistingResources,
+    extras: &Extras,
 ) -> Result<RunPlan<'c>> {
     let mut feedback = PlanFeedback::default();
     let mut round = 1;
@@ -81,11 +134,12 @@ async fn plan_in_rounds<'c>(
 
         let mut unplanned = Error::collect(reads.await)?;
         for stack in &mut unplanned {
-            let to_import = existing.get(stack.key()).cloned().unwrap_or_default();
+            let to_import = extras.existing.get(stack.key()).cloned().unwrap_or_default();
             stack.existing.extend(to_import);
         }
 
-        let mut plan = Box::pin(plan_stacks(reader, view, run, config, unplanned)).await?;
+        let mut plan =
+            Box::pin(plan_stacks(reader, view, run, config, unplanned, extras.makes_offers)).await?;
         let needs_another_round = feedback.learn(&mut plan);
         // Each round makes at least one more stack's plan final, so the number of stacks limits the rounds.
         if !needs_another_round || round > stacks.len() {
@@ -102,6 +156,7 @@ async fn plan_stacks<'c>(
     run: &Run,
     config: &'c RunConfig,
     mut stacks: Vec<UnplannedStack>,
+    makes_offers: bool,
 ) -> Result<RunPlan<'c>> {
     let task = config.deploy()?;
     let mut record_digests = BTreeMap::new();
@@ -115,16 +170,22 @@ async fn plan_stacks<'c>(
 
     // The input may name a resource by its construct path. The search for moves needs the names of `--allow-data-loss`
     // as `Stack.LogicalId`. That search also applies the moves to the records in memory.
-    let needs_paths = run.dry_run || task.needs_preparing();
-    let paths = if needs_paths { construct_paths(reader, run, &stacks).await? } else { Vec::new() };
-    let allowed_data_loss = qualified_names(&task.guards.data.allowed, &stacks, &paths);
-    let moves = Box::pin(moves::search(reader, run, view, task, &allowed_data_loss, &mut stacks)).await?;
+    let needs_paths = makes_offers || task.needs_preparing() || !task.guards.data.allowed.is_empty();
+    let paths = if needs_paths {
+        construct_paths(reader, run, &stacks).await?
+    } else {
+        vec![Paths::new(); stacks.len()]
+    };
+    let allowed_data_loss = resources_given_up(&task.guards, &stacks, &paths);
+    let moves =
+        Box::pin(moves::search(reader, run, view, task, &allowed_data_loss, makes_offers, &mut stacks))
+            .await?;
     // A new stack inherits the expiry date of the stacks from which its resources move.
     expiring_stacks::inherit(&mut stacks, &moves.decided);
 
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
     // `--allow-data-loss` may name a leftover with data, such as a table, so that the run can delete it.
-    mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
+    mark_allowed_leftovers(&task.guards, &mut stacks, &paths);
     // A leftover that the run does not delete may still use a resource of another stack, such as a KMS key whose ARN it
     // has imported. The other stack must not delete that resource.
     mark_held_by_leftovers(&mut stacks);
@@ -152,12 +213,7 @@ async fn plan_stacks<'c>(
         planner.add(stack, outcome);
     }
 
-    // A former producer is a stack outside the run whose exports or outputs a stack of the run stops using.
-    for key in planner.keys_of_former_producers() {
-        if let Some(record) = reader.former_producer(&key).await? {
-            planner.former_producers.insert(key, record);
-        }
-    }
+    planner.former_producers = read_former_producers(reader, planner.keys_of_former_producers()).await?;
     planner.finish(paths_by_stack, &record_digests)
 }
 

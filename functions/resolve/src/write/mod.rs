@@ -17,6 +17,7 @@ use cdkd_core::run::documents::plan::PlanDocument;
 use cdkd_core::run::documents::result::RunResult;
 use cdkd_core::run::early::EarlyPlan;
 use cdkd_core::run::guards::saved_plan::SavedPlan;
+use cdkd_core::run::plan::Verdict;
 use cdkd_core::run::steps::resolve::Resolved;
 use cdkd_core::run::steps::resolve::preparation::Preparation;
 use cdkd_core::run::{Document, Run, StackRef};
@@ -95,6 +96,15 @@ impl Writer {
     ) -> Result<()> {
         let Some((key, entry)) = entry else { return Ok(()) };
         self.invocation.state.revisions(stack).write_entry(key, entry).await
+    }
+
+    /// Stores the commit of the run for the stacks that it does not change.
+    pub async fn write_commit_notes(&self, verdict: &Verdict) -> Result<()> {
+        let notes = Vec::from_iter(&verdict.commit_notes);
+        let writes = each(&notes, |(key, commit)| {
+            self.invocation.runs.write_text(key, serde_json::json!(commit).to_string())
+        });
+        Error::collect(writes.await).map(drop)
     }
 
     /// Adds the summary of the run to the log of deploys, if there is one.

@@ -8,6 +8,8 @@
 //! For example, `Api` waits for `Db`. If `Db` finishes first, the `wait` of `Api` finds its signal. If `Api` waits
 //! first, the `signal` of `Db` finds its token. Because both write before they read, they cannot miss each other.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_core::name::RecordKey;
@@ -45,20 +47,12 @@ pub(crate) struct Turn {
     pub followers: Vec<String>,
 }
 
-/// The signal that this invocation has just stored, and so need not read again.
-#[derive(Clone, Copy)]
-struct OwnSignal<'a> {
-    /// The id of the stack in the run.
-    id: &'a str,
-    succeeded: bool,
-}
-
 /// Stores the task token of a stack, and hands it back at once if there is nothing to wait for.
 pub(crate) async fn wait(payload: WaitPayload, invocation: &Invocation) -> Result<()> {
     let WaitPayload { run, stack, phase, after, token } = payload;
     let waiter = Waiter { execution: run.execution.clone(), token, after };
     invocation.runs.documents(&run).write_named(&stack, &phase.name::<Waiter>(), &waiter).await?;
-    resume_if_wait_is_over(invocation, &run, phase, &waiter, None).await
+    resume_if_wait_is_over(invocation, &run, phase, &[waiter], BTreeMap::new()).await
 }
 
 /// Tells the waiting stacks how a stack has ended a phase.
@@ -83,44 +77,46 @@ impl Turn {
         let signal = Signal { execution: run.execution.clone(), succeeded };
         documents.write_named(stack, &self.phase.name::<Signal>(), &signal).await?;
 
-        let own_signal = OwnSignal { id: &own_id, succeeded };
-        let wake_ups = each(&self.followers, |follower| async move {
-            match read_waiter_or_signal::<Waiter>(documents, follower, self.phase).await? {
-                Some(waiter) => {
-                    resume_if_wait_is_over(invocation, run, self.phase, &waiter, Some(own_signal)).await
-                }
-                // That stack does not wait yet. It finds the signal when it starts to.
-                None => Ok(()),
-            }
+        // A stack that does not wait yet finds the signal when it starts to.
+        let waiters = each(&self.followers, |follower| {
+            read_waiter_or_signal::<Waiter>(documents, follower, self.phase)
         });
-        all_of(wake_ups.await)
+        let waiters: Vec<Waiter> = Error::collect(waiters.await)?.into_iter().flatten().collect();
+        let own_outcome = BTreeMap::from([(own_id.as_str(), Some(succeeded))]);
+        resume_if_wait_is_over(invocation, run, self.phase, &waiters, own_outcome).await
     }
 }
 
-/// Returns the task token to Step Functions if the wait is over.
-async fn resume_if_wait_is_over(
+/// Returns the task tokens of the waiters whose wait is over. `outcomes` says for the id of a stack whether it has
+/// succeeded. The missing ones are read once, because all stacks of a stage wait for the same stacks.
+async fn resume_if_wait_is_over<'a>(
     invocation: &Invocation,
     run: &Run,
     phase: Phase,
-    waiter: &Waiter,
-    own_signal: Option<OwnSignal<'_>>,
+    waiters: &'a [Waiter],
+    mut outcomes: BTreeMap<&'a str, Option<bool>>,
 ) -> Result<()> {
-    let signals = each(&waiter.after, |id| async move {
-        if let Some(own_signal) = own_signal
-            && own_signal.id == id.as_str()
-        {
-            return Ok(Some(own_signal.succeeded));
-        }
-        let signal = read_waiter_or_signal::<Signal>(invocation.runs.documents(run), id, phase).await?;
-        Ok::<_, Error>(signal.map(|signal| signal.succeeded))
+    let awaited = waiters.iter().flat_map(|waiter| &waiter.after).map(String::as_str);
+    let unread = Vec::from_iter(awaited.filter(|id| !outcomes.contains_key(id)).collect::<BTreeSet<_>>());
+    let signals =
+        each(&unread, |id| read_waiter_or_signal::<Signal>(invocation.runs.documents(run), id, phase));
+    let signals = Error::collect(signals.await)?;
+    outcomes.extend(
+        unread.into_iter().zip(signals).map(|(id, signal)| (id, signal.map(|signal| signal.succeeded))),
+    );
+
+    let outcomes = &outcomes;
+    let wake_ups = each(waiters, |waiter| async move {
+        let awaited: Vec<Option<bool>> = waiter.after.iter().map(|id| *outcomes.get(id.as_str())?).collect();
+        // With `go: false`, an awaited stack has failed, and the resumed stack must not start.
+        let Some(go) = may_go(&awaited) else { return Ok(()) };
+        invocation
+            .aws
+            .executions
+            .resume(&invocation.settings.region, &waiter.token, &json!({ "go": go }))
+            .await
     });
-
-    let outcomes = Error::collect(signals.await)?;
-
-    // The wait is over when all awaited stacks have succeeded (`go` is true), or one has failed (`go` is false, and the
-    // resumed stack must not start). Until then `may_go` returns `None`.
-    let Some(go) = may_go(&outcomes) else { return Ok(()) };
-    invocation.aws.executions.resume(&invocation.settings.region, &waiter.token, &json!({ "go": go })).await
+    all_of(wake_ups.await)
 }
 
 /// Reads the waiter or the signal of the stack with this id, which has the form `STACK/REGION`.

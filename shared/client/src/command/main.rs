@@ -162,6 +162,21 @@ impl Command {
             _ => Names::OnlyStacks(&[]),
         }
     }
+
+    /// Whether the command selects among the deployed stacks, and changes them. A rollback that names an app has
+    /// chosen that one instead of the app in the folder.
+    const fn changes_deployed_stacks(&self) -> bool {
+        match self {
+            Self::Drift(drift) => drift.revert || drift.accept,
+            Self::Rollback(rollback) => rollback.app_name.is_none(),
+            Self::Destroy(_)
+            | Self::Release(_)
+            | Self::Cancel(_)
+            | Self::Unlock(_)
+            | Self::State(set_up::storage::State::Restore(_)) => true,
+            _ => false,
+        }
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]

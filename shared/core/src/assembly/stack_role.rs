@@ -86,7 +86,6 @@ mod tests {
                 account,
                 parameters: StackValues::default(),
                 publish_only: false,
-                exporters: crate::assembly::stacks::select::Exporters::All,
             };
             let stack =
                 AssemblyReader::read(request, |path| files.get(path).cloned()).unwrap().stacks.remove(0);

@@ -146,7 +146,6 @@ pub fn stage(outer: Documents, folder: &str, artifacts: &Value) -> Documents {
 pub fn request(stacks: &[&str]) -> Request {
     Request {
         publish_only: false,
-        exporters: crate::assembly::stacks::select::Exporters::All,
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),
         exclusively: false,
         region: "eu-west-1".parse().unwrap(),

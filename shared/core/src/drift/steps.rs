@@ -26,8 +26,6 @@ pub struct CheckPlan {
     pub fail: bool,
     /// How many batches there are.
     pub batches: usize,
-    #[serde(default)]
-    pub warnings: Vec<String>,
 }
 
 /// The stacks that are checked one after the other.

@@ -148,6 +148,8 @@ codes! {
     ApprovalRequired: Refused,
     /// The deploy may delete a resource that holds data, and its input does not allow that.
     DataLossRefused: Input,
+    /// The deploy would replace a commit with an older one of the same branch.
+    OlderCommit: Refused,
     /// A rule of the installation forbids the run.
     RefusedByRule: Refused,
     /// An alarm that a deploy watches is in the state `ALARM`, or does not exist.

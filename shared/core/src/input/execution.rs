@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::commit::Checkout;
 use super::fields::Field;
 use super::moves::MoveResources;
 use super::options::{Options, is_default};
@@ -29,23 +30,22 @@ pub(crate) fn is_plan_id(id: &str) -> bool {
     id.len() == PLAN_ID_LENGTH && id.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
-/// Reads an input, and returns it with the warnings about unknown fields. A field that is `null` counts as absent.
+/// Reads an input. A field that is `null` counts as absent.
 ///
 /// # Errors
 /// Returns `InvalidInput`. The error names the field and the type that it should have. The error of serde is not used, because it
 /// would quote the value, which may be a secret.
-pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<String>)> {
+pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<T> {
     if !input.is_object() {
         return Err(Error::new(Code::InvalidInput, format!("{} is not a JSON object", form.name)));
     }
-    let warnings = check_fields(input, form)?;
-    let parsed = parse_field_by_field(input, form)?;
-    Ok((parsed, warnings))
+    check_fields(input, form)?;
+    parse_field_by_field(input, form)
 }
 
 /// Copies the known fields of an input one by one into an empty object, and parses that copy after each field. So the
-/// first failure tells which field is wrong. This works because `T` has a default for each field. Unknown fields and
-/// fields that are `null` are never copied.
+/// first failure tells which field is wrong. This works because `T` has a default for each field. Fields
+/// that are `null` are never copied.
 fn parse_field_by_field<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<T> {
     let fields = (form.fields)();
     let mut copy = Value::Object(Map::new());
@@ -103,6 +103,7 @@ fn has_subfields(fields: &[Field], path: &str) -> bool {
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
 pub struct StartDeploy {
     pub assembly: Option<String>,
     #[schemars(with = "bool", title = "true, false, or an object with physical ids")]
@@ -121,6 +122,18 @@ pub struct StartDeploy {
     pub rollback_triggers: Option<RollbackTriggers>,
     /// The Git commit of the app, for the history.
     pub commit: Option<String>,
+    /// What Git says about that commit. With it, a commit that is older than the live one is refused.
+    pub git: Option<Checkout>,
+    pub allow_older_commit: bool,
+    /// The stacks that the deploy may take from the apps that own them.
+    pub take_over: Vec<String>,
+    /// Whether an input without `app_name` stands for an app without a name. Otherwise it stands for the owner of each
+    /// stack.
+    pub keep_owners: bool,
+    /// Whether the stacks stay as they are deployed, and only get the existing resources of `adopt`.
+    pub import_only: bool,
+    /// Whether a rollback is refused if it would undo a deploy that has succeeded.
+    pub only_if_failed: bool,
     pub stacks: Vec<String>,
     pub region: Option<String>,
     /// `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
@@ -132,7 +145,7 @@ pub struct StartDeploy {
     pub move_resources: Option<MoveResources>,
     /// The resources to replace although they have not changed.
     pub recreate: Vec<String>,
-    /// The resources with data that the deploy may delete or replace. It is refused for all others.
+    /// The names and patterns of the resources whose data the deploy may lose.
     pub allow_data_loss: Vec<String>,
     /// The tags of all stacks, instead of those in the assembly.
     pub stack_tags: BTreeMap<String, String>,
@@ -144,17 +157,12 @@ pub struct StartDeploy {
     pub started_by: String,
 }
 
-/// The whole input of `cdkd-deploy`. New fields are added here and not to [`StartDeploy`], because programs that use the client library
-/// build that struct with all of its fields, and would no longer compile.
+/// The whole input of `cdkd-deploy`.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]
 pub struct DeployRequest {
     #[serde(flatten)]
     pub start: StartDeploy,
-    /// Whether the deploy is refused if it would take a stack from the app that owns it.
-    #[serde(skip_serializing_if = "is_default")]
-    pub keep_owners: bool,
     /// Whether `requireApproval` also refuses everything else about which a person at a terminal is asked.
     #[serde(skip_serializing_if = "is_default")]
     pub stop_to_ask: bool,
@@ -266,7 +274,7 @@ mod tests {
             let written =
                 StartDeploy { assembly: Some("s3://bucket/a.zip".into()), options, ..StartDeploy::default() };
             let read = DeployInput::parse(&json!(written)).unwrap();
-            assert_eq!((&read.options, read.warnings.len()), (&written.options, 0));
+            assert_eq!(read.options, written.options);
         }
     }
 
@@ -290,14 +298,14 @@ mod tests {
             started_by: by(),
         };
         let read = DestroyInput::parse(&json!(destroy)).unwrap();
-        assert!(read.retain_all && read.dry_run && read.lock_wait_seconds == 9 && read.warnings.is_empty());
+        assert!(read.retain_all && read.dry_run && read.lock_wait_seconds == 9);
         let drift =
             StartDrift { stacks: names(), region: region(), accept: true, fail: true, started_by: by() };
         let read = DriftInput::parse(&json!(drift)).unwrap();
-        assert!(read.accept && read.fail && read.warnings.is_empty());
+        assert!(read.accept && read.fail);
         let scrub =
             StartScrub { stacks: names(), region: region(), dry_run: true, fail: true, started_by: by() };
         let read = ScrubInput::parse(&json!(scrub)).unwrap();
-        assert!(read.dry_run && read.fail && read.warnings.is_empty());
+        assert!(read.dry_run && read.fail);
     }
 }

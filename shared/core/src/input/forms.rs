@@ -4,9 +4,8 @@ use super::Form;
 use super::execution::{DeployRequest, StartDestroy, StartDrift, StartScrub};
 use super::fields::{Field, fields_in, untyped_fields};
 
-/// Describes the input of an operation that may change something.
 const fn form(name: &'static str, fields: fn() -> Vec<Field>) -> Form {
-    Form { name, fields, only_reads: false }
+    Form { name, fields }
 }
 
 pub const DEPLOY: Form = form("the input of `cdkd-deploy`", fields_in::<DeployRequest>);
@@ -39,11 +38,9 @@ pub const COLLECT_GARBAGE: Form = form("the payload of `cdkd-collect-garbage`", 
 pub const REBUILD_INDEX: Form =
     form("the payload of `cdkd-rebuild-index`", || untyped_fields(&["region", "all"]));
 
-pub const SCAN: Form = Form {
-    name: "the payload of `cdkd-strong-ref-scan`",
-    fields: || untyped_fields(&["action", "format", "stack", "region", "exports"]),
-    only_reads: true,
-};
+pub const SCAN: Form = form("the payload of `cdkd-strong-ref-scan`", || {
+    untyped_fields(&["action", "format", "stack", "region", "exports"])
+});
 
 pub const UNLOCK: Form =
     form("the payload of `cdkd-save-state`", || untyped_fields(&["action", "stack", "region"]));

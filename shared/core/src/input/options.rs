@@ -65,7 +65,7 @@ impl Default for Options {
             wait: Wait::Usable,
             service_calls: true,
             require_approval: Approval::Never,
-            on_data_loss: OnDataLoss::Allow,
+            on_data_loss: OnDataLoss::Guard,
             previous_parameters: true,
             stack_concurrency: None,
             lock_timeout: LockTimeout::default(),
@@ -165,8 +165,10 @@ pub enum Approval {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnDataLoss {
+    /// The loss needs consent: a name or pattern in `allowDataLoss`, or the expiry of the stack. Logs need none.
     #[default]
-    Allow,
+    Guard,
+    /// Only `allowDataLoss` counts, also for logs.
     Refuse,
 }
 

@@ -6,9 +6,15 @@ pub(crate) fn typos(written: &str, known: &str) -> Option<usize> {
     let written = normalize(written);
     let known = normalize(known);
 
-    // Names such as `isDryRun` leave no doubt, and no other field is as costly to ignore.
-    let means_dry_run = written == "dry" || written.contains("dryrun");
-    if known == "dryrun" && means_dry_run {
+    // These are other words for the two fields that people guess most often.
+    let is_synonym = match known.as_str() {
+        "dryrun" => {
+            ["dry", "plan", "planonly", "preview"].contains(&written.as_str()) || written.contains("dryrun")
+        }
+        "stacks" => ["stackname", "stacknames"].contains(&written.as_str()),
+        _ => false,
+    };
+    if is_synonym {
         return Some(0);
     }
 

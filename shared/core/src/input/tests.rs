@@ -18,7 +18,8 @@ fn f5_a_field_that_resembles_a_known_one_is_refused() {
         (DESTROY, json!({"isDryRun": true}), "dryRun"),
         (DESTROY, json!({"options": {"dryRun": true}}), "dryRun"),
         (DESTROY, json!({"dryRun": false, "options": {"dryRun": true}}), "dryRun"),
-        (DESTROY, json!({"each": [{"Web": {"retain": ["hunter2"]}}]}), "retain"),
+        (DEPLOY, json!({"planOnly": true}), "options.dryRun"),
+        (DEPLOY, json!({"stackNames": ["hunter2"]}), "stacks"),
         (DEPLOY, json!({"dryRun": true}), "options.dryRun"),
         (DEPLOY, json!({"options.rollback": false}), "options.rollback"),
         (DEPLOY, json!({"options": {"dryrun": true}}), "options.dryRun"),
@@ -43,7 +44,7 @@ fn f5_no_slip_in_any_field_of_any_input_is_ignored() {
                 let field = json!({ name: true });
                 check_fields(&if place.is_empty() { field } else { json!({ place: field }) }, &form)
             };
-            assert_eq!(check(name), Ok(Vec::new()));
+            assert_eq!(check(name), Ok(()));
             let mut slips = vec![name.to_uppercase()];
             for position in 0..name.len() {
                 let (before, rest) = name.split_at(position);
@@ -64,19 +65,18 @@ fn f5_no_slip_in_any_field_of_any_input_is_ignored() {
 }
 
 #[test]
-fn f5_other_unknown_fields_get_a_warning() {
+fn f5_every_unknown_field_is_refused() {
     for form in ALL {
-        for name in
-            ["Comment", "ticket", "reason", "stage", "mail", "callback", "startedAt", "account", "", "ü"]
-        {
-            let warnings = check_fields(&json!({ name: {"id": 7}, "dryrun": null }), &form).unwrap();
-            assert_eq!(warnings, [format!("{} has the unknown field `{name}`, which is ignored", form.name)]);
+        for name in ["Comment", "ticket", "callback", "account", "", "ü"] {
+            let error = check_fields(&json!({ name: {"id": 7} }), &form).unwrap_err();
+            assert_eq!(error.message(), format!("{} has the unknown field `{name}`", form.name));
+            assert!(error.hint_text().unwrap().starts_with("leave it out; the known fields are "), "{error}");
         }
+        check_fields(&json!({ "dryrun": null, STARTED_BY_EXECUTION: "arn" }), &form).unwrap();
     }
-    let input = json!({"region": "r", "job": {"region": "r"}, "parameters": {"Stacks": {"DryRun": "x"}}});
-    assert_eq!(check_fields(&input, &DEPLOY).unwrap().len(), 1);
+    check_fields(&json!({"parameters": {"Stacks": {"DryRun": "x"}}}), &DEPLOY).unwrap();
     let many: Value = (0..500).map(|number| (format!("{number:0999}"), 1)).collect();
-    assert!(check_fields(&many, &DEPLOY).unwrap().concat().len() < 2000);
+    assert!(check_fields(&many, &DEPLOY).unwrap_err().message().len() < 2000);
 }
 
 #[test]
@@ -84,17 +84,9 @@ fn f5_a_dry_run_is_refused_where_there_is_none() {
     for form in [DRIFT, NOTIFY, REBUILD_INDEX, SWEEP, UNLOCK] {
         for input in [json!({"dryRun": true}), json!({"dry.run": 1}), json!({"options": {"dry_run": "yes"}})]
         {
-            assert!(check_fields(&input, &form).unwrap_err().message().contains("no dry run"));
+            assert!(check_fields(&input, &form).unwrap_err().hint_text().unwrap().contains("no dry run"));
         }
-        assert_eq!(check_fields(&json!({"dryRun": false}), &form).unwrap().len(), 1);
     }
-    assert_eq!(check_fields(&json!({"dryRun": true}), &SCAN).unwrap().len(), 1);
-}
-
-#[test]
-fn an_answer_keeps_its_own_warnings() {
-    assert_eq!(with_warnings(json!({}), &[]), json!({}));
-    assert_eq!(with_warnings(json!({"warnings": ["b"]}), &["a".to_owned()]), json!({"warnings": ["a", "b"]}));
 }
 
 #[test]
@@ -106,7 +98,7 @@ fn a_wrong_type_is_described_by_the_declaration_of_its_field() {
         (json!({"parameters": 1}), "an object"),
         (json!({"moveResources": 1}), "`auto`, or an object with `auto`, `resources` or `environments`"),
         (json!({"options": {"useCdkBootstrapAssets": 1}}), "true or false"),
-        (json!({"options": {"onDataLoss": "no"}}), "`allow` or `refuse`"),
+        (json!({"options": {"onDataLoss": "no"}}), "`guard` or `refuse`"),
         (json!({"options": {"wait": "no"}}), "`usable` or `settled`"),
         (json!({"options": {"stackConcurrency": 0}}), "a whole number above 0"),
         (json!({"options": {"lockWaitSeconds": -1}}), "a whole number that is not negative"),

@@ -48,16 +48,6 @@ fn quoted(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     names.join(", ")
 }
 
-/// Joins the first `most` of `parts` and says how many more there are. An error has to fit into the history
-/// of an execution.
-pub fn abridged(parts: &[String], most: usize, separator: &str) -> String {
-    let mut shown: Vec<String> = parts.iter().take(most).cloned().collect();
-    if parts.len() > most {
-        shown.push(format!("and {} more", parts.len() - most));
-    }
-    shown.join(separator)
-}
-
 #[cfg(test)]
 pub(crate) mod testing {
     //! Creates records of producers and consumers.

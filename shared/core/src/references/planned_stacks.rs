@@ -14,13 +14,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::export_state::{DroppedExports, is_within};
 use super::exports::{OutputEntries, OutputEntry, Published};
 use super::extract::by_export;
+use super::origins;
 use super::resolve::{FoundValue, missing_output};
-use super::{abridged, origins};
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::secrets::placeholders;
 use crate::state::{Provenances, Record};
 use crate::template::ChangeLikelihood;
+use crate::text::abridged;
 
 /// The stacks of a deploy, in the order in which they are planned.
 #[derive(Clone, Debug, Default)]

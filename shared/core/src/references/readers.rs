@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::abridged;
 use super::edges::{Edge, EdgeKind, Edges, Extract, reads_of_valid_records};
 use super::export_state::{Producer, root_stack_of};
 use super::extract::digest;
@@ -25,6 +24,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::state::lock::Lock;
 use crate::state::{OutputRead, ReadValues};
+use crate::text::abridged;
 
 /// How many stacks a message names.
 const MAX_NAMED_STACKS: usize = 20;

@@ -16,12 +16,13 @@ use serde_json::{Value, json};
 use super::export_state::is_within;
 use super::exports::{Why, Withdrawal};
 use super::extract::RecordReferences;
-use super::{abridged, quoted};
+use super::quoted;
 use crate::error::{Code, Error, Kind, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::next_command::NextCommand;
 use crate::state::lock::{Lock, SKEW};
 use crate::state::{CfnImport, Import};
+use crate::text::abridged;
 use crate::timestamp::Timestamp;
 use crate::value::MASK;
 

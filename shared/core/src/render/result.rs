@@ -29,6 +29,8 @@ pub struct ResultView {
     /// The views of the plans, which only a dry run has. If one cannot be read, the list is empty, so that a part is
     /// never mistaken for all.
     pub shown: Vec<StackView>,
+    /// All refusals of a dry run, with the details that its output leaves out.
+    pub refusals: Vec<Cause>,
     /// A copy of the output of the execution.
     #[serde(rename = "answer")]
     pub output: OutputView,

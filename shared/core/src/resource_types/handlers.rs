@@ -1,7 +1,8 @@
 //! Facts about the custom resource handlers of `aws-cdk-lib` 2.276.
 //!
-//! [`second_create`] says whether a handler can safely get a second `Create`. That happens when a stack returns to
-//! CloudFormation, which cannot import a custom resource. [`returns_credential`] says which attributes of an
+//! [`is_second_create_harmless`] says whether a handler can safely get a second `Create`. That happens when a stack
+//! returns to CloudFormation, which cannot import a custom resource. [`is_delete_harmless`] says whether its `Delete`
+//! loses no data. A handler that is not listed here may do anything. [`returns_credential`] says which attributes of an
 //! `AwsCustomResource` have to stay out of the state record.
 //!
 //! The comments in the lists name the source of each handler: either a folder below `custom-resource-handlers/dist` in
@@ -36,24 +37,40 @@ const HARMLESS_TYPES: &[&str] = &[
     "Custom::OpenSearchAccessPolicy",
 ];
 
-/// The prefixes of CDK's other types, whose second create may do harm. A bucket deployment, for example, deletes the
-/// objects that were added since.
-const HARMFUL_TYPE_PREFIXES: &[&str] = &[
-    "Custom::AWSCDK",
-    "Custom::CDKBucketDeployment",
+/// The types whose delete removes only what a create makes again. The [companions](super::companions) are judged there.
+const STATELESS_TYPES: &[&str] = &[
+    "Custom::AWSCDK-EKS-FargateProfile",
+    "Custom::AWSCDK-EKS-KubernetesObjectValue",
+    "Custom::AWSCDK-EKS-KubernetesPatch",
+    "Custom::AWSCDKCfnJson",
+    "Custom::AWSCDKCfnJsonStringify",
+    "Custom::AWSCDKOpenIdConnectProvider",
+    "Custom::CloudwatchLogResourcePolicy",
+    "Custom::CrossAccountZoneDelegation",
+    "Custom::CrossRegionExportReader",
     "Custom::CrossRegionExportWriter",
+    "Custom::CrossRegionStringParameterReader",
     "Custom::DeleteExistingRecordSet",
-    "Custom::DynamoDBReplica",
     "Custom::GluePartitionIndex",
-    // `aws-s3/notifications-resource-handler`: if the bucket is in the same stack, the handler removes the
-    // notifications that other stacks have added.
-    "Custom::S3BucketNotifications",
     "Custom::S3ObjectCopy",
+    "Custom::Trigger",
+    "Custom::VpcRestrictDefaultSG",
+    // Construct libraries build or copy artifacts, or edit a key policy, with these.
+    "Custom::CDKContainerImageBuild",
+    "Custom::CDKECRDeployment",
+    "Custom::CDKNodejsBuild",
+    "Custom::CDKSociIndexBuild",
+    "Custom::KmsKeyPolicyUpdater",
+    "Custom::TemplateWriter",
 ];
 
-/// CDK's harmful handlers whose type name is generic, such as `AWS::CloudFormation::CustomResource`. A resource belongs
-/// to such a handler if it has all properties of a set.
-const HARMFUL_PROPERTY_SETS: &[&[&str]] = &[
+/// The kinds of Kubernetes objects that own no volume and no other objects with one.
+const STATELESS_KUBERNETES_KINDS: &str = "ClusterRole ClusterRoleBinding ConfigMap CronJob DaemonSet Deployment \
+    HorizontalPodAutoscaler Ingress Job NetworkPolicy PodDisruptionBudget Role RoleBinding Service ServiceAccount";
+
+/// CDK's stateless handlers whose type name is `AWS::CloudFormation::CustomResource`. A resource belongs to such a
+/// handler if it has all properties of a set.
+const STATELESS_PROPERTY_SETS: &[&[&str]] = &[
     // `triggers/lambda`
     &["HandlerArn"],
     // `aws-certificatemanager/dns-validated-certificate-handler`
@@ -82,39 +99,40 @@ const RETURNED_CREDENTIALS: &[(&str, &str)] = &[
     ("listapikeys", ".id"),
 ];
 
-/// What a handler does if it is asked to create a resource that exists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SecondCreate {
-    Harmless,
-    /// The handler is one of CDK's, and may fail, overwrite or delete something.
-    Harmful,
-    /// cdkd does not recognize the handler, which may be the user's own.
-    Unknown,
+/// Whether this is the type of a custom resource, which a Lambda function or an SNS topic creates.
+pub fn is_custom(type_name: &str) -> bool {
+    type_name.starts_with("Custom::") || type_name == "AWS::CloudFormation::CustomResource"
 }
 
-/// Says what a second `Create` request would do to a custom resource of this type with these properties.
-pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
-    if HARMLESS_TYPES.contains(&type_name) {
-        return SecondCreate::Harmless;
-    }
-
-    // An `AwsCustomResource` may have any type name, so it is also recognized by a property that CDK gives it
-    // (`custom-resources/aws-custom-resource-handler`). Without the property `Create`, its create makes no call.
-    if type_name == "Custom::AWS" || properties.get("InstallLatestAwsSdk").is_some() {
-        let only_reads = properties.get("Create").is_none_or(|call| SdkCall::parse(call).only_reads());
-        return if only_reads { SecondCreate::Harmless } else { SecondCreate::Harmful };
-    }
-
-    if is_harmful_cdk_handler(type_name, properties) { SecondCreate::Harmful } else { SecondCreate::Unknown }
+/// Whether it is known that a second `Create` request for a custom resource changes nothing.
+pub fn is_second_create_harmless(type_name: &str, properties: &Value) -> bool {
+    HARMLESS_TYPES.contains(&type_name) || only_reads_in("Create", type_name, properties)
 }
 
-/// Recognizes CDK's harmful handlers by their type name, or by their properties if the type name is generic.
-fn is_harmful_cdk_handler(type_name: &str, properties: &Value) -> bool {
-    if HARMFUL_TYPE_PREFIXES.iter().any(|prefix| type_name.starts_with(prefix)) {
-        return true;
+/// Whether it is known that the `Delete` request for a custom resource loses no data.
+pub(crate) fn is_delete_harmless(type_name: &str, properties: &Value) -> bool {
+    match type_name {
+        "AWS::CloudFormation::CustomResource" => {
+            STATELESS_PROPERTY_SETS.iter().any(|names| has_all_properties(properties, names))
+        }
+        "Custom::AWSCDK-EKS-KubernetesResource" => has_only_stateless_objects(&properties["Manifest"]),
+        _ => STATELESS_TYPES.contains(&type_name) || only_reads_in("Delete", type_name, properties),
     }
-    let has_generic_type = ["AWS::CloudFormation::CustomResource", "Custom::Trigger"].contains(&type_name);
-    has_generic_type && HARMFUL_PROPERTY_SETS.iter().any(|names| has_all_properties(properties, names))
+}
+
+/// Whether a resource is an `AwsCustomResource` that only reads in a request, or makes no call in it. Such a resource may have any
+/// type name, so it is also recognized by a property that CDK gives it (`custom-resources/aws-custom-resource-handler`).
+fn only_reads_in(request: &str, type_name: &str, properties: &Value) -> bool {
+    let calls_sdk = type_name == "Custom::AWS" || properties.get("InstallLatestAwsSdk").is_some();
+    calls_sdk && properties.get(request).is_none_or(|call| SdkCall::parse(call).only_reads())
+}
+
+/// `manifest` is the JSON text of a list of Kubernetes objects.
+fn has_only_stateless_objects(manifest: &Value) -> bool {
+    let Ok(objects) = serde_json::from_str::<Vec<Value>>(manifest.as_str().unwrap_or_default()) else {
+        return false;
+    };
+    objects.iter().all(|object| STATELESS_KUBERNETES_KINDS.split(' ').any(|kind| object["kind"] == kind))
 }
 
 fn has_all_properties(properties: &Value, names: &[&str]) -> bool {
@@ -170,7 +188,6 @@ impl SdkCall {
 mod tests {
     use serde_json::json;
 
-    use super::SecondCreate::{Harmful, Harmless, Unknown};
     use super::*;
 
     fn calling(action: &str) -> Value {
@@ -181,20 +198,43 @@ mod tests {
     #[test]
     fn only_what_is_known_to_be_harmless_may_be_created_again() {
         let table = [
-            ("Custom::LogRetention", json!({}), Harmless),
-            ("Custom::AWS", calling("DescribeVpcsCommand"), Harmless),
-            ("Custom::AWS", json!({ "Delete": "{}" }), Harmless),
-            ("Custom::AWS", json!({ "Create": "{" }), Harmful),
-            ("Custom::AWS", calling("getRandomPassword"), Harmful),
-            ("Custom::Seed", calling("putItem"), Harmful),
-            ("Custom::S3BucketNotifications", json!({ "Managed": true }), Harmful),
-            ("Custom::S3BucketNotifications", json!({ "Managed": false }), Harmful),
-            ("Custom::AWSCDK-EKS-KubernetesResource", json!({}), Harmful),
-            ("Custom::Trigger", json!({ "HandlerArn": "f" }), Harmful),
-            ("Custom::Seed", json!({}), Unknown),
+            ("Custom::LogRetention", json!({}), true),
+            ("Custom::AWS", calling("DescribeVpcsCommand"), true),
+            ("Custom::AWS", json!({ "Delete": "{}" }), true),
+            ("Custom::AWS", json!({ "Create": "{" }), false),
+            ("Custom::AWS", calling("getRandomPassword"), false),
+            ("Custom::Seed", calling("putItem"), false),
+            ("Custom::S3BucketNotifications", json!({ "Managed": true }), false),
+            ("Custom::S3BucketNotifications", json!({ "Managed": false }), false),
+            ("Custom::AWSCDK-EKS-KubernetesResource", json!({}), false),
+            ("Custom::Trigger", json!({ "HandlerArn": "f" }), false),
+            ("Custom::Seed", json!({}), false),
         ];
         for (type_name, properties, expected) in table {
-            assert_eq!(second_create(type_name, &properties), expected, "{type_name} {properties}");
+            assert_eq!(
+                is_second_create_harmless(type_name, &properties),
+                expected,
+                "{type_name} {properties}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_what_is_known_to_be_harmless_may_be_deleted_without_consent() {
+        let manifest =
+            |kind: &str| json!({ "Manifest": json!([{ "kind": "Service" }, { "kind": kind }]).to_string() });
+        let table = [
+            ("Custom::Trigger", json!({}), true),
+            ("Custom::Seed", calling("putItem"), true),
+            ("Custom::AWS", json!({ "Delete": { "action": "deleteTable" } }), false),
+            ("AWS::CloudFormation::CustomResource", json!({ "HandlerArn": "f" }), true),
+            ("AWS::CloudFormation::CustomResource", json!({ "Database": "shop" }), false),
+            ("Custom::AWSCDK-EKS-KubernetesResource", manifest("Deployment"), true),
+            ("Custom::AWSCDK-EKS-KubernetesResource", manifest("Namespace"), false),
+            ("Custom::AWSCDK-EKS-HelmChart", json!({}), false),
+        ];
+        for (type_name, properties, expected) in table {
+            assert_eq!(is_delete_harmless(type_name, &properties), expected, "{type_name} {properties}");
         }
     }
 

@@ -42,14 +42,14 @@ pub(crate) use by_service::lambda::{DEPLOYMENT_GROUP, LAMBDA_ALIAS, polls_queue}
 pub(crate) use by_service::load_balancing::is_list_of_settings;
 pub(crate) use companions::{OnDelete, companion};
 pub use console::console_link;
-pub use data::holds_data;
-pub(crate) use data::{has_data_volume, holds_data_of_app, is_stateless};
+pub(crate) use data::{LOG_GROUP, holds_data_of_app, holds_data_with, is_stateless};
+pub use data::{holds_data, is_undecided};
 pub(crate) use defaults::default_value;
 pub(crate) use delete_options::{DeleteUse, delete_use};
 pub(crate) use exclusive::{is_exclusive, owner_through};
 pub(crate) use grants::{granting_properties, open_settings};
-pub(crate) use handlers::returns_credential;
-pub use handlers::{SecondCreate, second_create};
+pub use handlers::{is_custom, is_second_create_harmless};
+pub(crate) use handlers::{is_delete_harmless, returns_credential};
 pub(crate) use imports::{REPOSITORY, import_ignores, import_writes_nothing, removed_by_import};
 pub(crate) use on_demand::OnDemand;
 pub(crate) use parts::is_deleted_with;

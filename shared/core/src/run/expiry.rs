@@ -19,9 +19,10 @@ use crate::input::execution::StartDestroy;
 use crate::name::RecordKey;
 use crate::references::edges::{Edges, Extract};
 use crate::references::export_state::root_stack_of;
-use crate::references::{abridged, readers, scan};
+use crate::references::{readers, scan};
 use crate::stack_plan::is_deleted_by_policy;
 use crate::state::{Deploy, Record};
+use crate::text::abridged;
 use crate::timestamp::Timestamp;
 
 /// How long before the expiry the warning is sent, and how often a failed destroy is retried.

@@ -10,7 +10,7 @@ use super::lookup;
 use super::name::{NameSeed, plain_name};
 use super::reference::identifier;
 use crate::json::{items_or_single, scalar};
-use crate::resource_types::{Expansion, facts};
+use crate::resource_types::{Expansion, facts, is_custom};
 
 /// A resource of Cloud Control that is a part of a resource in the template.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,11 +29,6 @@ pub struct ExpandedPart {
 
 fn expansion(type_name: &str) -> Option<&'static Expansion> {
     facts(type_name).identity.expansion
-}
-
-/// Whether this is the type of a custom resource, which a Lambda function or an SNS topic creates.
-pub fn is_custom(type_name: &str) -> bool {
-    type_name.starts_with("Custom::") || type_name == "AWS::CloudFormation::CustomResource"
 }
 
 /// Whether an update may give a resource of this type another physical id, which means that the resource was

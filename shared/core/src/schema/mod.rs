@@ -40,12 +40,13 @@ mod table_line;
 mod tags;
 mod value_type;
 
+pub use crate::resource_types::is_custom;
 pub(crate) use changes::is_harmful_to_resend;
 pub use changes::{changed, patched_property};
 pub use coerce::coerce;
 pub(crate) use coerce::find_misfit;
 pub use expand::ExpandedPart;
-pub use expand::{expand, is_custom, is_expanded};
+pub use expand::{expand, is_expanded};
 pub(crate) use expand::{expanded_reference, may_replace_on_update};
 pub use name::NameRule;
 pub(crate) use name::{NameSeed, physical_name};

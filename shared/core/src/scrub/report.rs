@@ -20,13 +20,11 @@ use super::clean::CleanStack;
 use super::cleaner::{Finding, Obstacle};
 use super::inventory::{Owner, StoredObject};
 use crate::error::{Cause, Code, Error, Result};
-use crate::input::with_warnings;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
-use crate::references::abridged;
 use crate::run::documents::first_items;
 use crate::stack_plan::dependencies_first;
-use crate::text::{format_time, several};
+use crate::text::{abridged, format_time, several};
 use crate::timestamp::Timestamp;
 use crate::value::Secret;
 
@@ -464,11 +462,13 @@ impl Report {
                 "rotated": secret.rotated, "places": secret.locations.len(),
             })
         });
-        let response = json!({
+        let mut response = json!({
             "outcome": self.outcome(), "counts": self.counts(), "secrets": listed.collect::<Vec<_>>(),
             "report": report_key, "text": text_key,
         });
-        let response = with_warnings(response, &first_items(&self.warnings));
+        if !self.warnings.is_empty() {
+            response["warnings"] = json!(first_items(&self.warnings));
+        }
 
         let not_examined = self.not_examined();
         if !not_examined.is_empty() {

@@ -33,7 +33,6 @@ pub struct SearchPlan {
     pub unchanged: usize,
     /// The regions whose index of exports may have values that are not on record. The last step rebuilds them.
     pub indexes: Vec<Region>,
-    pub warnings: Vec<String>,
 }
 
 /// The units that one invocation examines.

@@ -744,9 +744,6 @@ impl Planner<'_> {
             _ => deletion_policy(resource.deletion_policy, &resource.type_name, &desired),
         };
 
-        let has_data_volume =
-            state.as_ref().is_some_and(|old| super::removal::losses::has_data_volume(old, self.record));
-
         let stack = self.tree.stack(&address.stack())?.key.stack.to_string();
         Ok(Step {
             identifier: state.as_ref().map(|state| state.id().to_owned()),
@@ -754,7 +751,6 @@ impl Planner<'_> {
             desired,
             before: state,
             why,
-            has_data_volume,
             ..Step::new(stack, address.to_owned(), resource.type_name.clone(), operation, provider)
         })
     }

@@ -116,9 +116,6 @@ pub struct Step {
     /// creates an empty resource instead of reusing it.
     #[serde(skip)]
     pub leaves_behind: Option<PhysicalId>,
-    /// Whether the resource is an instance with a further volume, which EC2 deletes together with it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_data_volume: bool,
 }
 
 /// Reads the policy of a step. Plans of earlier versions of cdkd may have one that only another tool knows, which retains.
@@ -162,12 +159,10 @@ impl Step {
             is_exposed: false,
             has_empty_successor: false,
             leaves_behind: None,
-            has_data_volume: false,
         }
     }
 
-    /// Whether the step may delete its resource before the clean-up, because the replacement cannot exist beside it. No
-    /// type with data is replaced in that order.
+    /// Whether the step may delete its resource before the clean-up, because the replacement cannot exist beside it.
     pub(crate) fn deletes_early(&self) -> bool {
         let Some(old) = &self.before else { return false };
         self.may_remove_resource() && is_deleted_first(self.policy, old, &self.type_name)

@@ -64,7 +64,7 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     assert_eq!(run("ls").shows(""), "UsualTop\nDev/Api (Dev-Api)\n");
     assert!(!home.join("other").exists());
     run("synth Dev/Api -c size=2 -o elsewhere").shows("elsewhere --context size=2");
-    run("diff").shows("Dev-Api (");
+    assert!(!run("diff").shows("UsualTop (").contains("Dev-Api"));
     assert!(home.join("other/manifest.json").is_file() && !home.join("cdk.out").exists());
     let said = run("deploy --all --concurrency 1");
     assert!(said.progress.contains("the setting `hotswap` of CDK has no effect"), "{}", said.progress);
@@ -93,20 +93,6 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
 }
 
 #[test]
-fn a_producer_that_joins_for_a_missing_export_loses_no_data() {
-    let world = world();
-    let jobs = json!({ "Jobs": { "Type": QUEUE } });
-    world.deploy(producer_of("JoinedData", &[], &json!({ "VisibilityTimeout": 30 }), &jobs));
-    let app = App::from([producer("JoinedData", &["joined-x"]), consumer("JoinedApi", &["joined-x"])]);
-    let app = folder(&world, "joined", &app);
-
-    for word in ["JoinedApi", "!JoinedData"] {
-        run(world.aws.api(), &["deploy", text(&app), word]).refuses("DataLossRefused");
-    }
-    assert_eq!(world.queues("JoinedData"), 2);
-}
-
-#[test]
 fn a_zip_is_planned_and_a_resource_is_imported() {
     let world = world();
     let api = world.aws.api();
@@ -118,8 +104,8 @@ fn a_zip_is_planned_and_a_resource_is_imported() {
     fs::write(&mapping, json!({ "Q": { "QueueUrl": made["QueueUrl"] } }).to_string()).unwrap();
     run(api, &["plan", text(&zip)]).refuses("the name `usual-existing` is taken");
     run(api, &["publish-assets", text(&zip)]).shows("0 published");
-    run(api, &["import", text(&zip), "-m", text(&mapping)]).refuses("ApprovalRequired");
-    run(api, &["import", text(&zip), "-m", text(&mapping), "-f"]).shows("1 adopted");
+    run(api, &["import", text(&zip), "-m", text(&mapping)]).shows("(1 adopted)");
+    run(api, &["deploy", text(&zip)]).shows("1 created");
     assert_eq!(world.held("UsualImport"), made["QueueUrl"]);
 }
 
@@ -207,11 +193,16 @@ fn a_script_imports_without_an_approval_and_a_quiet_diff_shows_only_changes() {
 fn a_name_is_that_of_a_stack_in_aws_if_the_app_lacks_it_or_cannot_run() {
     let world = world();
     let with_queue = |name| Stack::with(name, &json!({ "Q": { "Type": QUEUE } }));
-    world.deploy(["NamedMain", "NamedFormer", "NamedPreview"].map(with_queue));
+    world
+        .deploy_with(
+            ["NamedMain", "NamedFormer", "NamedPreview"].map(with_queue),
+            json!({ "appName": "named" }),
+        )
+        .output();
     let app = App::from(with_queue("NamedPreview"))
         .manifest(|manifest| manifest["artifacts"]["NamedPreview"]["displayName"] = json!("NamedMain"));
     let home = folder(&world, "named/synthesized", &app).parent().unwrap().to_owned();
-    fs::write(home.join("cdk.json"), "{}").unwrap();
+    fs::write(home.join("cdk.json"), r#"{"appName": "named"}"#).unwrap();
     install_cdk(&home);
     let run = |line: &str| {
         Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')))
@@ -239,10 +230,10 @@ fn a_name_is_that_of_a_stack_in_aws_if_the_app_lacks_it_or_cannot_run() {
 fn a_name_that_the_app_lacks_loses_data_only_if_that_app_is_deployed() {
     let world = world();
     let with_queue = |name| Stack::with(name, &json!({ "Q": { "Type": QUEUE } }));
-    world.deploy(with_queue("RenamedMain"));
+    world.deploy_with(with_queue("RenamedMain"), json!({ "appName": "renamed" })).output();
     let app = App::from(with_queue("RenamedPreview"));
     let home = folder(&world, "renamed/synthesized", &app).parent().unwrap().to_owned();
-    fs::write(home.join("cdk.json"), "{}").unwrap();
+    fs::write(home.join("cdk.json"), r#"{"appName": "renamed"}"#).unwrap();
     install_cdk(&home);
     let destroy = || {
         Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&home).args([
@@ -255,7 +246,7 @@ fn a_name_that_the_app_lacks_loses_data_only_if_that_app_is_deployed() {
     destroy().refuses("DataLossRefused");
     assert_eq!(world.queues("RenamedMain"), 1);
 
-    world.deploy(with_queue("RenamedPreview"));
+    world.deploy_with(with_queue("RenamedPreview"), json!({ "appName": "renamed" })).output();
     destroy().shows("destroyed");
     assert_eq!(world.queues("RenamedMain"), 0);
 }
@@ -264,10 +255,11 @@ fn a_name_that_the_app_lacks_loses_data_only_if_that_app_is_deployed() {
 fn a_broken_app_destroys_no_stack_whose_name_is_the_path_of_a_preview() {
     let world = world();
     let queue = json!({ "Q": { "Type": QUEUE, "Metadata": { "aws:cdk:path": "BrokenMain/Q/Resource" } } });
-    world.deploy(["BrokenMain", "BrokenPreview"].map(|name| Stack::with(name, &queue)));
+    let stacks = ["BrokenMain", "BrokenPreview"].map(|name| Stack::with(name, &queue));
+    world.deploy_with(stacks, json!({ "appName": "broken" })).output();
     let home = world.aws.folder().join("broken");
     install_cdk(&home);
-    fs::write(home.join("cdk.json"), "{}").unwrap();
+    fs::write(home.join("cdk.json"), r#"{"appName": "broken"}"#).unwrap();
     let run = |line: &str| {
         Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')))
     };

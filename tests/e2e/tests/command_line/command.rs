@@ -41,7 +41,15 @@ impl Said {
 }
 
 pub(crate) fn run(api: &Api, arguments: &[&str]) -> Said {
-    Said::by_running(api.cdkdctl().unwrap().args(arguments))
+    Said::by_running(api.cdkdctl().unwrap().args(arguments).args(consent(api, arguments)))
+}
+
+/// Returns the flag that a command needs after `World::give_up_data`.
+pub(crate) fn consent(api: &Api, arguments: &[impl AsRef<str>]) -> Option<&'static str> {
+    let has = |words: &[&str]| arguments.iter().any(|argument| words.contains(&argument.as_ref()));
+    let deploys = has(&["deploy", "plan", "diff", "rollback", "watch"]) && !has(&["help"]);
+    let mentions_data = arguments.iter().any(|argument| argument.as_ref().contains("-data-loss"));
+    (api.gives_up_data() && deploys && !mentions_data).then_some("--allow-data-loss=**")
 }
 
 /// Returns the arguments of the first command in a text that begins with these words. It ends with its line or its backtick.
@@ -62,7 +70,7 @@ pub(crate) fn hint_of(cause: &Value) -> &str {
 pub(crate) fn hinted(api: &Api, text: &str, start: &str) -> Command {
     let printed = PrintedCommand::find(text, start).unwrap_or_else(|| panic!("no `{start}` in {text}"));
     let mut command = api.cdkdctl().unwrap();
-    command.args(&printed.arguments);
+    command.args(&printed.arguments).args(consent(api, &printed.arguments));
 
     // A published `cdkdctl` has its package beside it.
     if ["install", "upgrade"].contains(&printed.subcommand()) {

@@ -171,6 +171,7 @@ fn a_stack_whose_first_deploy_failed_is_destroyed_to_change_a_named_resource() {
 #[test]
 fn a_rollback_that_a_protection_has_refused_is_repeated_for_the_same_stacks() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let new =
         |is_protected: bool| producer("GuardNew", &[]).property("terminationProtection", json!(is_protected));
@@ -232,6 +233,7 @@ fn resources_that_have_two_owners_are_left_to_one() {
 #[test]
 fn a_pruned_stack_with_a_full_bucket_is_destroyed() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let bucket = json!({ "Type": "AWS::S3::Bucket", "Properties": { "BucketName": "pruned-but-full" } });
     let input = json!({ "appName": "pruned-but-full", "prune": true });

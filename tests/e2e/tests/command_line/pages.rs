@@ -17,8 +17,9 @@ fn pages(world: &World, name: &str, first: &str, later: &str) -> [String; 3] {
     let folder = workspace::target().join("pages");
     fs::create_dir_all(&folder).unwrap();
     let files = ["plan", "graph", "timeline"].map(|page| folder.join(format!("{name}-{page}.html")));
-    run(api, &["deploy", first]).shows("deployed");
-    run(api, &["plan", later, "--moves", "auto", "--html", text(&files[0])]).shows("Summary");
+    run(api, &["deploy", first, "**"]).shows("deployed");
+    run(api, &["plan", later, "**", "--allow-data-loss=**", "--moves", "auto", "--html", text(&files[0])])
+        .shows("Summary");
     fs::write(&files[1], run(api, &["graph", "--format", "html"]).shows("<svg")).unwrap();
     run(api, &["timeline", "--html", text(&files[2])]).shows(".html");
     files.map(|file| fs::read_to_string(file).unwrap())
@@ -45,6 +46,7 @@ fn the_pages_of_a_real_app_name_its_constructs() {
 #[test]
 fn the_pages_of_100_stacks_have_all_of_them() {
     let world = World::start(Options::default());
+    world.give_up_data();
     let export =
         |number: usize| format!("Service{number}:ExportsOutputFnGetAttSettings{number}A1B2C3D4Arn0B2E8F1C");
     let app = |value: &str| {

@@ -67,7 +67,8 @@ fn a_deploy_has_one_run_id_and_one_question_and_ends_with_its_result() {
     let (above, _) = recreate.1.split_once("[y/N]").unwrap();
     assert!(above.contains("  - Old  AWS::SQS::Queue\n      ! its data is lost"), "{}", recreate.1);
     assert!(!world.queue_lives(&queue) && world.queues("Once") == 1, "{}", recreate.1);
-    run(world.aws.api(), &["rollback", "Once", "--dry-run"]).shows("their data is not restored");
+    run(world.aws.api(), &["rollback", "Once", "--dry-run", "--allow-data-loss", "Once.New"])
+        .shows("their data is not restored");
 
     for (code, screen) in [deploy, rollback, recreate] {
         assert_eq!(screen.matches("[y/N]").count(), 1, "{screen}");
@@ -215,10 +216,14 @@ fn a_stack_that_left_the_app_before_it_had_a_name_is_pointed_out() {
 
     let with_path =
         |manifest: &mut Value| manifest["artifacts"]["Left-Data"]["displayName"] = json!("Left/Data");
-    let app = folder(&world, "left", &App::from(stack("Data")).manifest(with_path));
-    let refusal = run(api, &["destroy", text(&app), "Left/Reports"]).refuses("is still deployed");
+    let app = folder(&world, "left/cdk.out", &App::from(stack("Data")).manifest(with_path));
+    let refusal = run(api, &["destroy", text(&app), "Left/Reports"]).refuses("with the name `Left-Reports`");
     assert!(!refusal.contains("did you mean"), "{refusal}");
 
+    // With a name, the app is known to own the stack.
+    world.deploy_with([stack("Data"), stack("Reports")], json!({ "appName": "left" })).output();
+    std::fs::write(app.with_file_name("cdk.json"), r#"{"appName": "left"}"#).unwrap();
+    let refusal = run(api, &["destroy", text(&app), "Left/Reports"]).refuses("is still deployed");
     run_hinted(api, &refusal, "cdkdctl destroy").shows("destroyed");
     assert_eq!([world.queues("Left-Data"), world.queues("Left-Reports")], [1, 0]);
 }

@@ -28,6 +28,7 @@ pub(crate) fn lives(world: &World, queue: &str) -> bool {
 #[test]
 fn e44_consumers_of_other_apps_follow_in_order_and_the_old_resource_goes_last() {
     let world = world();
+    world.give_up_data();
     let template = json!({
         "Parameters": { "Label": { "Type": "String", "Default": "default" } },
         "Resources": { "P": setting(&json!({ "Fn::Join": ["|", [{ "Ref": "Label" }, import("Lead-arn")]] })) },
@@ -80,6 +81,7 @@ fn e44_consumers_of_other_apps_follow_in_order_and_the_old_resource_goes_last() 
 #[test]
 fn e44_the_old_resource_stays_for_a_consumer_that_fails_or_cannot_follow() {
     let world = world();
+    world.give_up_data();
     world.deploy(queue("Slow", "slow-one"));
     world.deploy(consumer("SlowUser", &["Slow-arn"]));
     world.fail(PARAMETER, "UPDATE", "slow-two");

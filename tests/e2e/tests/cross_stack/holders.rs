@@ -50,6 +50,7 @@ fn without_provenance(world: &World, stack: &str) {
 #[test]
 fn e48_a_value_that_is_passed_on_protects_its_resource() {
     let world = world();
+    world.give_up_data();
     let net = |queue: &str| stack("PassNet", &[queue], &[("pass-net", url(queue))]);
     // The value passes a nested stack, beside one that it does not come from, and then a parameter.
     let inner = json!({
@@ -84,6 +85,7 @@ fn e48_a_value_that_is_passed_on_protects_its_resource() {
 #[test]
 fn e48_the_scan_before_the_clean_up_sees_a_consumer_that_has_come_during_the_run() {
     let world = world();
+    world.give_up_data();
     let app = |queue: &str| {
         let net = stack("RaceNet", &[queue], &[("race-net", url(queue))]);
         App::from([net, stack("RaceMid", &[], &[("race-mid", import("race-net"))])])
@@ -105,6 +107,7 @@ fn e48_the_scan_before_the_clean_up_sees_a_consumer_that_has_come_during_the_run
 #[test]
 fn e48_an_earlier_value_protects_its_resource_and_no_other() {
     let world = world();
+    world.give_up_data();
     for (name, is_traced) in [("Early", true), ("Untraced", false)] {
         let user = format!("{name}User");
         let jobs = |queues: &[&str], exported: &str| stack(name, queues, &[(name, url(exported))]);

@@ -59,6 +59,7 @@ fn e47_a_consumer_is_planned_with_the_new_value_of_a_parameter() {
 #[test]
 fn e47_the_answer_of_a_handler_may_change_for_all_that_it_reaches() {
     let world = world();
+    world.give_up_data();
     let handler = Handler::new(&world, "foresight", |event| {
         Some(success(event, "same", &json!({ "Data": { "Name": event["ResourceProperties"]["Name"] } })))
     });

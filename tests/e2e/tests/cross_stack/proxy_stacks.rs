@@ -64,6 +64,7 @@ fn lives(world: &World, queue: &str) -> bool {
 #[test]
 fn e42_what_cloudformation_imports_can_neither_change_nor_go() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let on = json!({ "exports": true });
     let outputs = |text: &str| {
@@ -122,6 +123,7 @@ fn e42_what_cloudformation_imports_can_neither_change_nor_go() {
 #[test]
 fn e42_cloudformation_decides_the_race_with_a_new_importer() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let stack = |queue: &str| {
         proxied("RaceP", queue, &json!({ "Arn": export("race-arn", &arn()) }), &json!({ "exports": true }))
@@ -157,6 +159,7 @@ fn e42_cloudformation_decides_the_race_with_a_new_importer() {
 #[test]
 fn s11_the_proxy_stack_has_the_exports_of_the_deployed_revision() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let on = json!({ "exports": true });
     let outputs = json!({ "Arn": export("kept-arn", &arn()), "Secret": export("kept-secret", &json!("{{resolve:secretsmanager:kept}}")) });

@@ -27,6 +27,7 @@ fn printed(world: &World, arguments: &[&str]) -> String {
 #[test]
 fn e46_a_retired_export_stays_with_its_resources_until_its_last_importer_has_left() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let all = ["retire-old", "retire-dead", "retire-apart", "retire-new"];
     let mut old = queue("retire-old");
@@ -76,6 +77,7 @@ fn e46_a_retired_export_stays_with_its_resources_until_its_last_importer_has_lef
 #[test]
 fn e46_a_nested_stack_stays_for_an_importer_of_the_same_run() {
     let world = world();
+    world.give_up_data();
     let child = json!({
         "Resources": { "Q": queue("retire-inner") },
         "Outputs": { "Out": { "Value": { "Ref": "Q" }, "Export": { "Name": "retire-n" } } },

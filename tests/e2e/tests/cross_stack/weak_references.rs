@@ -29,6 +29,7 @@ fn is_served(world: &World, reader: &str) -> bool {
 #[test]
 fn g13_a_reader_keeps_a_resource_that_has_moved_to_another_stack() {
     let world = cdkd_e2e::world_of_cloud_control();
+    world.give_up_data();
     let store = |name: &str, queue: &str| {
         let resource = json!({ "Type": QUEUE, "Properties": { "QueueName": queue } });
         Stack::new(
@@ -56,6 +57,7 @@ fn g13_a_reader_keeps_a_resource_that_has_moved_to_another_stack() {
 #[test]
 fn g13_readers_outside_of_the_run_are_named_and_follow_when_asked() {
     let world = world();
+    world.give_up_data();
     world.deploy(store("NamedStore", "one"));
     world.deploy(reader("NamedFront", "NamedStore"));
     world.deploy(reader("NamedAbroad", "NamedStore").environment("aws://unknown-account/eu-west-1"));
@@ -101,6 +103,7 @@ fn g13_a_plan_names_those_that_have_the_value_through_another_stack() {
 #[test]
 fn g13_a_later_deploy_names_the_reader_behind_another_stack_that_still_has_the_old_resource() {
     let world = cdkd_e2e::world_of_cloud_control();
+    world.give_up_data();
     let value = read("LeftStore", "Url", None);
     let template = json!({ "Resources": { "P": setting(&value) }, "Outputs": { "Url": { "Value": value } } });
     let relay = || Stack::new("LeftRelay", &template);
@@ -132,6 +135,7 @@ fn g13_a_saved_plan_takes_nothing_from_a_reader_that_it_has_not_named() {
 #[test]
 fn g13_a_reader_in_the_run_does_not_refuse_the_prune_of_its_source() {
     let world = world();
+    world.give_up_data();
     let front = || reader("PrunedFront", "PrunedStore");
     world.deploy_with([store("PrunedStore", "one"), front()], json!({ "appName": "read" })).output();
     let run = world.deploy_with(front(), json!({ "appName": "read", "prune": true }));
@@ -185,6 +189,7 @@ fn handler_in(world: &World, stack: &str) -> Handler {
 #[test]
 fn a_deploy_deletes_a_custom_resource_before_its_handler_two_stacks_away() {
     let world = world();
+    world.give_up_data();
     let handler = handler_in(&world, "HopBase");
     let app = |base: Stack, resources: Value| {
         let user = Stack::with("HopUser", &resources);
@@ -203,6 +208,7 @@ fn a_deploy_deletes_a_custom_resource_before_its_handler_two_stacks_away() {
 fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune_even_behind_one_that_stays() {
     for (name, is_pruned) in [("FirstDestroyed", false), ("FirstPruned", true)] {
         let world = world();
+        world.give_up_data();
         let [stays, base, user] = ["Stays", "Base", "User"].map(|part| format!("{name}{part}"));
         let handler = handler_in(&world, &base);
         let made: Value = json!({ "Type": "Custom::Made", "Properties": { "ServiceToken": handler.token } });
@@ -223,6 +229,7 @@ fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune_even_behind_one_that
 #[test]
 fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
     let world = cdkd_e2e::world_of_cloud_control();
+    world.give_up_data();
     let app = |queue: &str| {
         let mut published = setting(&json!({ "Ref": "Q" }));
         published["Properties"]["Name"] = json!("/handed/queue");
@@ -256,6 +263,7 @@ fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
 #[test]
 fn a_resource_stays_also_if_an_importer_writes_that_parameter() {
     let world = cdkd_e2e::world_of_cloud_control();
+    world.give_up_data();
     let app = |queue: &str, id: &str| {
         let mut published = setting(&cdkd_e2e::import("Relayed"));
         published["Properties"]["Name"] = json!("/relayed/queue");

@@ -79,7 +79,7 @@ fn p33_new_code_goes_live_and_the_version_of_an_unchanged_function_moves() {
 
     // The table is replaced. The function changes through a reference, so CDK gives the version no other
     // logical id (requirement P36).
-    cdkdctl(&world, "deploy alias/6").shows("deployed");
+    cdkdctl(&world, "deploy alias/6 --allow-data-loss Alias/Sales").shows("deployed");
     let table = world.aws.api().invoke(&output(&world, "Alias", "Live"), &json!({ "ask": "table" })).unwrap();
     assert_eq!(table, "alias-sales");
     let id = world.record("Alias")["resources"]
@@ -142,12 +142,12 @@ fn e24_a_bucket_policy_goes_while_the_bucket_is_imported() {
 fn p33_each_stage_keeps_its_own_table() {
     let world = world();
     let tables = || ["Dev-Stages", "Prod-Stages"].map(|stack| output(&world, stack, "Name"));
-    cdkdctl(&world, "deploy stages/1").shows("deployed");
+    cdkdctl(&world, "deploy stages/1 **").shows("deployed");
     let before = tables();
-    cdkdctl(&world, "deploy stages/2 --moves auto").shows("deployed");
+    cdkdctl(&world, "deploy stages/2 ** --moves auto").shows("deployed");
     let refusal =
-        cdkdctl(&world, "deploy stages/3 --moves auto --refuse-data-loss").refuses("DataLossRefused");
-    assert!(!refusal.contains("`--moves auto`"), "{refusal}");
+        cdkdctl(&world, "deploy stages/3 ** --moves auto --refuse-data-loss").refuses("DataLossRefused");
+    assert!(!refusal.contains("only renamed or moved, keep it"), "{refusal}");
     assert_eq!(tables(), before);
     assert!(before.iter().all(|name| world.aws.api().table(name).unwrap().is_some()));
 }
@@ -226,7 +226,7 @@ fn p35_a_bucket_that_stays_keeps_its_objects() {
     let world = world_of_cloud_control();
     let api = world.aws.api();
     let filled = |step: u32| {
-        cdkdctl(&world, &format!("deploy emptied/{step}")).shows("deployed");
+        cdkdctl(&world, &format!("deploy emptied/{step} --allow-data-loss Emptied/Files")).shows("deployed");
         let bucket = output(&world, "Emptied", "Name");
         api.put_object(&bucket, "order", b"1").unwrap();
         bucket

@@ -76,6 +76,7 @@ fn is_deploying(api: &Api) -> bool {
 #[test]
 fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     let world = World::start(Options::default());
+    world.give_up_data();
     world.expect_denials(&["s3:ListBucket", "s3:PutObject", "states:ListExecutions"]);
     let api = world.aws.api();
     let home = world.aws.api().account();

@@ -21,7 +21,7 @@ fn f9_a_dry_run_says_what_the_destroy_then_does() {
     ]));
     let queues = ["Q", "Kept", "Named"].map(|id| world.physical_id("DryP", id));
     let alive = || queues.each_ref().map(|url| world.queue_lives(url));
-    let mut input = json!({"stacks": ["DryP", "DryC"], "retain": ["Named"], "dryRun": true, "ticket": 7});
+    let mut input = json!({"stacks": ["DryP", "DryC"], "retain": ["Named"], "dryRun": true});
 
     let mark = world.mark();
     let run = world.run("cdkd-destroy", &input);
@@ -38,9 +38,6 @@ fn f9_a_dry_run_says_what_the_destroy_then_does() {
     let done = world.run("cdkd-destroy", &input).output();
     assert_eq!(done["stacks"][1]["counts"], planned["stacks"][1]["counts"]);
     assert_eq!(alive(), [false, true, true]);
-    for answer in [planned, done] {
-        assert!(answer["warnings"].to_string().contains("`ticket`"), "{answer}");
-    }
 }
 
 #[test]
@@ -65,16 +62,15 @@ fn f9_a_dry_run_names_every_refusal() {
 
     let mut unlock = json!({"action": "unlock", "stack": "HeldP", "region": "us-east-1", "dryRun": true});
     assert!(api.invoke("cdkd-save-state", &unlock).unwrap_err().to_string().contains("no dry run"));
-    unlock["dryRun"] = json!(false);
+    unlock.as_object_mut().unwrap().remove("dryRun");
     assert_eq!(api.invoke("cdkd-save-state", &unlock).unwrap()["holder"], "someone");
     assert_eq!(world.queues("HeldP"), 1);
 }
 
 #[test]
-fn f5_state_machines_refuse_slips_and_warn_of_other_fields() {
+fn f5_state_machines_refuse_unknown_fields() {
     let world = world();
-    let deployed = world.deploy_with(producer("Slip", &[]), json!({"options": {"ticket": 7}})).output();
-    assert!(deployed["warnings"].to_string().contains("`options.ticket`"), "{deployed}");
+    world.deploy(producer("Slip", &[]));
     let other = world.upload(&producer("Unwanted", &[]).into());
     let table = [
         ("cdkd-destroy", json!({"stacks": ["Slip"], "options": {"dryRun": true}}), "did you mean `dryRun`?"),
@@ -83,19 +79,19 @@ fn f5_state_machines_refuse_slips_and_warn_of_other_fields() {
         ("cdkd-deploy", json!({"assembly": other, "options": {"dryrun": true}}), "`options.dryRun`?"),
         ("cdkd-scrub", json!({"dry_run": true}), "did you mean `dryRun`?"),
         ("cdkd-drift", json!({"accept": true, "dryRun": true}), "no dry run"),
+        ("cdkd-deploy", json!({"assembly": other, "options": {"ticket": 7}}), "`options.ticket`"),
+        ("cdkd-destroy", json!({"stacks": ["Slip"], "ticket": 7}), "`ticket`"),
+        ("cdkd-drift", json!({"stacks": ["Slip"], "ticket": 7}), "`ticket`"),
+        ("cdkd-scrub", json!({"stacks": ["Slip"], "ticket": 7}), "`ticket`"),
     ];
     for (machine, input, said) in table {
         refused_before_any_write(&world, machine, &input, "InvalidInput", &[said]);
     }
     assert_eq!((world.queues("Slip"), world.queues("Unwanted")), (1, 0));
-    for machine in ["cdkd-drift", "cdkd-scrub"] {
-        let answer = world.run(machine, &json!({"stacks": ["Slip"], "ticket": 7})).output();
-        assert!(answer["warnings"].to_string().contains("`ticket`"), "{answer}");
-    }
 }
 
 #[test]
-fn f5_functions_refuse_slips_and_warn_of_other_fields() {
+fn f5_functions_refuse_unknown_fields() {
     let world = world();
     let table = [
         ("cdkd-bootstrap", json!({"action": "info"}), "dryrun"),
@@ -105,12 +101,13 @@ fn f5_functions_refuse_slips_and_warn_of_other_fields() {
         ("cdkd-save-state", json!({"action": "sweep"}), "exection"),
         ("cdkd-strong-ref-scan", json!({"stack": "None", "region": "us-east-1"}), "export"),
     ];
-    for (function, mut payload, slip) in table {
-        payload["ticket"] = json!(7);
-        let answer = world.aws.api().invoke(function, &payload).unwrap();
-        assert!(answer["warnings"].to_string().contains("`ticket`"), "{function}: {answer}");
-        payload[slip] = json!(true);
-        let error = world.aws.api().invoke(function, &payload).unwrap_err().to_string();
-        assert!(error.contains("did you mean"), "{function}: {error}");
+    for (function, payload, slip) in table {
+        world.aws.api().invoke(function, &payload).unwrap();
+        for (field, said) in [("ticket", "unknown field `ticket`"), (slip, "did you mean")] {
+            let mut payload = payload.clone();
+            payload[field] = json!(true);
+            let error = world.aws.api().invoke(function, &payload).unwrap_err().to_string();
+            assert!(error.contains(said), "{function}: {error}");
+        }
     }
 }

@@ -12,6 +12,7 @@ fn shown(name: &str, value: &Value) -> Value {
 #[test]
 fn t9_zones_parameters_of_ssm_loops_and_policies() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let put = |name: &str, kind: &str, value: &str| {
         let input = json!({"Name": name, "Type": kind, "Value": value, "Overwrite": true});

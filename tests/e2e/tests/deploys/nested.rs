@@ -73,6 +73,7 @@ fn sample(world: &World, folder: &str) -> Run {
 #[test]
 fn the_sample_app_from_nothing_to_nothing() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let child = format!("Nested~{CHILD}");
     let grandchild = format!("{child}~{GRANDCHILD}");
@@ -267,6 +268,7 @@ fn e40_nested_stacks_of_one_parent_import_from_each_other() {
 #[test]
 fn a_nested_stack_names_an_export_after_a_resource_of_its_parent() {
     let world = world();
+    world.give_up_data();
     let app = |api: &str, others: Vec<Stack>| {
         let parameters = json!({ "Api": { "Type": "String" } });
         let name = json!({ "Fn::Join": [":", [{ "Ref": "Api" }, "GetAtt", "Queue"]] });

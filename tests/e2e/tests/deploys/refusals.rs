@@ -316,6 +316,7 @@ fn a_dry_run_plans_and_writes_nothing_but_its_own_documents() {
 #[test]
 fn l6_a_lock_of_another_tool_refuses_and_tells_how_to_free_it() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let key = "cdkd/ToolLock/us-east-1/lock.json";
     let now = u64::try_from(

@@ -380,6 +380,7 @@ fn models(world: &World, stack: &str) -> Vec<Value> {
 #[test]
 fn both_ways_make_equal_routes_and_change_and_delete_those_of_the_other() {
     let world = world();
+    world.give_up_data();
     let mut all = with_all_properties();
     let mark = world.mark();
     world.deploy(Stack::with("Direct", &all));

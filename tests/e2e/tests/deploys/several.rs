@@ -226,8 +226,10 @@ fn e34_a_name_in_two_regions_is_refused_naming_both() {
 #[test]
 fn e12_a_chain_goes_up_and_down_in_one_run() {
     let world = world();
-    // The run also gets the stacks from which `ChainC` imports (requirement E13).
-    let run = sample(&world, "references", "cdk.out", json!({ "stacks": ["ChainC"] }));
+    // The refusal names the stacks from which `ChainC` imports, directly or not (requirement E13).
+    let cause =
+        sample(&world, "references", "cdk.out", json!({ "stacks": ["ChainC"] })).refused("ExportNotFound");
+    let run = sample(&world, "references", "cdk.out", json!({ "stacks": cause["details"]["stacksToName"] }));
     succeeded(&run);
     assert_eq!(run.outcomes(), ["ChainA deployed", "ChainB deployed", "ChainC deployed"]);
     assert_eq!(world.imports("ChainB"), ["chain-a<ChainA"]);

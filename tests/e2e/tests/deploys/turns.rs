@@ -74,6 +74,7 @@ fn a_stack_gets_its_turn_although_a_response_is_lost_and_only_one_stack_may_work
 #[test]
 fn unchanged_stacks_skip_their_steps_unless_what_they_read_may_change() {
     let world = world();
+    world.give_up_data();
     let app = |queue: serde_json::Value, value: &str| {
         let mut shared = setting(&json!(value));
         shared["Properties"]["Name"] = json!("/skip/shared");

@@ -222,8 +222,10 @@ fn an_app_for_any_account_is_created_left_alone_changed_and_destroyed() {
     let mark = world.mark();
     let old_audit = first["resources"][AUDIT]["physicalId"].as_str().unwrap();
     let greeting = first["resources"]["Greeting7772ECD5"]["physicalId"].as_str().unwrap();
-    let run = world
-        .deploy_with(webapp("cdk.out.changed", "WebApp", "WebApp", |_| ()), json!({ "stacks": ["WebApp"] }));
+    let run = world.deploy_with(
+        webapp("cdk.out.changed", "WebApp", "WebApp", |_| ()),
+        json!({ "stacks": ["WebApp"], "allowDataLoss": [AUDIT] }),
+    );
     assert_eq!(run.word(), "deployed");
     let calls = world.mutations(mark);
     let created = at(&calls, "CreateQueue");
@@ -325,6 +327,7 @@ fn a_run_does_not_wait_for_the_requests_of_its_notice() {
 #[test]
 fn an_app_for_one_account_and_region_is_deployed_from_a_prefix() {
     let world = world();
+    world.give_up_data();
     let assembly = world.aws.upload_prefix("tests/apps/webapp/cdk.out").unwrap();
     let input = json!({ "assembly": assembly, "stacks": ["WebAppEast"] });
     let run = world.run("cdkd-deploy", &input);
@@ -630,6 +633,7 @@ fn f8_an_answer_is_small_and_the_long_lists_are_in_the_result() {
 #[test]
 fn no_property_value_is_in_an_execution_also_when_it_fails() {
     let world = world();
+    world.give_up_data();
     let secret = "Pl4ntedSecret";
     let stack = |second: Value| {
         App::from(Stack::with(

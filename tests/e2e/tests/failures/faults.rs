@@ -148,6 +148,7 @@ fn p4_a_delete_that_failed_with_not_found_is_done() {
 #[test]
 fn p5_a_write_only_property_survives_an_update_of_another() {
     let world = world();
+    world.give_up_data();
     let stack = |description: &str, secret: &str| {
         Stack::with(
             "WriteOnly",

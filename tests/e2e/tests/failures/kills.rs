@@ -106,6 +106,7 @@ struct Scene {
 #[test]
 fn a_run_can_die_anywhere() {
     let world = world_with_time_limit(TIME_LIMIT);
+    world.give_up_data();
     // A run that takes over has to find the journal also if S3 misses new objects (requirement L17).
     world.change_settings(&json!({ "s3_settling": 86_400 }));
     let scene = Scene { world, rows: Mutex::default(), faults: Mutex::default() };

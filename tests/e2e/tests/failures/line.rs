@@ -70,6 +70,7 @@ fn l18_the_newest_of_four_merges_and_a_hotfix_is_live() {
 #[test]
 fn l18_a_command_prunes_and_is_judged_by_what_it_finds_in_its_turn() {
     let world = &*world();
+    world.give_up_data();
     let with = |value: &str, stack: &str| commit("InTurn", value).stack(producer(stack, &[]));
     world.deploy_with(with("before", "InTurnOld"), json!({ "appName": "in-turn" })).output();
     let jobs = [
@@ -93,6 +94,7 @@ fn l18_a_command_prunes_and_is_judged_by_what_it_finds_in_its_turn() {
 #[test]
 fn l18_a_terminal_keeps_its_place_unless_its_turn_brings_a_question() {
     let world = &*world();
+    world.give_up_data();
     world.deploy(commit("Asking", "before"));
     let with_queue = Stack::with("Asking", &json!({ "P": setting(&json!("2")), "Q": { "Type": QUEUE } }));
     let apps = [commit("Asking", "0"), commit("Asking", "1"), with_queue.into(), commit("Asking", "3")];

@@ -150,6 +150,7 @@ struct Scene {
 #[test]
 fn a_run_of_two_stacks_can_be_stopped_anywhere() {
     let world = world_with_time_limit(TIME_LIMIT);
+    world.give_up_data();
     let scene = Scene { world, rows: Mutex::default(), faults: Mutex::default() };
     let all_points = if explores() { MANY } else { SAMPLE };
     let mut stops = Vec::new();

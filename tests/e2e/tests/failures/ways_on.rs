@@ -108,6 +108,7 @@ fn a_bucket_that_is_created_again_gets_its_notifications_again() {
 #[test]
 fn a_revert_leaves_a_pending_delete_alone() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     world.deploy(stack(
         "OnlyDrift",
@@ -142,6 +143,7 @@ fn a_resource_of_a_follower_is_recreated() {
 #[test]
 fn a_prune_deletes_what_a_mapping_does_not_move() {
     let world = world();
+    world.give_up_data();
     let queue = json!({ "Type": QUEUE });
     let first =
         App::from([stack("PartOld", json!({ "Jobs": queue, "Rest": queue })), stack("PartNew", json!({}))]);

@@ -21,6 +21,7 @@ fn plan(world: &World, app: impl Into<App>, mut input: Value) -> Value {
 #[test]
 fn u8_a_plan_is_deployed_as_it_was_made_or_not_at_all() {
     let world = world();
+    world.give_up_data();
     let stack = || {
         Stack::new(
             "Approved",
@@ -258,7 +259,7 @@ fn a_role_that_only_a_value_of_the_run_switches_on_needs_an_approval() {
 }
 
 #[test]
-fn a_terminal_asks_before_a_change_for_which_aws_may_need_a_new_database() {
+fn a_change_for_which_aws_may_need_a_new_database_is_tried_without_a_question() {
     let world = world();
     let app = |days: u8| {
         let properties =
@@ -267,10 +268,11 @@ fn a_terminal_asks_before_a_change_for_which_aws_may_need_a_new_database() {
         folder(&world, &format!("days-{days}"), &Stack::with("Uncertain", &resources).into())
     };
     run(world.aws.api(), &["deploy", text(&app(1))]).shows("deployed");
+    let database = world.physical_id("Uncertain", "Db");
 
-    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&app(2))], "n\n");
-    assert!(!is_deployed && screen.contains("it may delete the data in"), "{screen}");
-    assert_eq!(world.held("Uncertain"), "1");
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&app(2))], "");
+    assert!(is_deployed && !screen.contains("[y/N]"), "{screen}");
+    assert_eq!((world.held("Uncertain").as_str(), world.physical_id("Uncertain", "Db")), ("2", database));
 }
 
 #[test]

@@ -28,6 +28,7 @@ fn agree_after(world: &World, arguments: &[&str], meanwhile: impl FnOnce()) -> S
 #[test]
 fn a_plan_that_a_colleague_has_outdated_is_shown_again() {
     let world = world();
+    world.give_up_data();
     let mine = json!({ "P": setting(&json!("1")) });
     world.deploy(Stack::with("Colleague", &json!({ "Jobs": { "Type": QUEUE }, "P": mine["P"] })));
     let app = folder(&world, "colleague", &Stack::with("Colleague", &mine).into());

@@ -4,8 +4,11 @@
 
 pub(super) mod approval;
 mod bounds;
+mod commits;
 mod consent;
 mod hotfixes;
+mod named_data;
+mod named_stacks;
 mod plans;
 mod review;
 mod rules;

@@ -73,11 +73,11 @@ fn constructs_are_named_from_the_plan_to_the_destroy() {
     let run = |line: &str| run(world.aws.api(), &line.split(' ').collect::<Vec<_>>());
     let list = cdkdctl(&world, "ls granted/2 --show-dependencies").shows("Dev/GrantApi");
     has(&list, &["Dev/GrantApi (Dev-GrantApi) depends on Dev/GrantData"]);
-    cdkdctl(&world, "deploy granted/1").shows("deployed");
-    let plan = cdkdctl(&world, "plan granted/2").shows("Summary");
+    cdkdctl(&world, "deploy granted/1 **").shows("deployed");
+    let plan = cdkdctl(&world, "plan granted/2 **").shows("Summary");
     has(&plan, &["on Dev/GrantData/Files.Arn,", "+ Dev-GrantApi uses the ARN of Dev/GrantData/Files"]);
     assert!(!plan.contains("ExportsOutput") && !plan.contains("after the deploy of"), "{plan}");
-    cdkdctl(&world, "plan granted/2 -v").shows("ExportsOutput");
+    cdkdctl(&world, "plan granted/2 ** -v").shows("ExportsOutput");
 
     let id = plan.split("--plan ").nth(1).unwrap().lines().next().unwrap();
     let result = run(&format!("deploy --plan {id}")).shows("Note = one\\n::error::two");
@@ -128,7 +128,7 @@ fn constructs_are_named_from_the_plan_to_the_destroy() {
         &["Dev/GrantApi/Role AWS::IAM::Role"],
     );
     assert_eq!(state(), "destroy incomplete");
-    cdkdctl(&world, "deploy granted/2").shows("deployed");
+    cdkdctl(&world, "deploy granted/2 **").shows("deployed");
     assert_eq!(state(), "deployed");
 }
 
@@ -277,6 +277,7 @@ fn a_permission_from_a_parameter_that_an_earlier_stack_changes_needs_an_approval
 #[test]
 fn what_only_passes_to_a_successor_or_goes_with_its_holder_is_no_wider_permission() {
     let world = world();
+    world.give_up_data();
     let document = |effect: &str, action: &str| json!({ "Statement": [{ "Effect": effect, "Action": action, "Resource": "*" }] });
     let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }] });
     let app = |(name, action): (&str, &str), denied: &str, has_guest: bool| {

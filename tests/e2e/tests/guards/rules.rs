@@ -88,6 +88,7 @@ fn the_review_function_of_the_manual_sees_each_plan_and_no_verdict_is_a_refusal(
     let world = World::start(
         Options::default().parameter("ReviewFunction", &function).parameter("ReviewedStacks", "Prod*"),
     );
+    world.give_up_data();
     let reviewer = |code: &str| {
         let function = json!({
             "FunctionName": "review", "Runtime": "python3.13", "Handler": "index.handler", "Code": { "ZipFile": code },

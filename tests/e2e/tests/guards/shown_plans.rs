@@ -64,7 +64,7 @@ fn a_saved_plan_counts_only_if_it_was_confirmed_or_named() {
     let (has_succeeded, screen) = on_terminal(&world, &["deploy", text(&second)], "y\n");
     assert!(has_succeeded && screen.contains("Deploy it?"), "{screen}");
 
-    run(api, &["rollback", "Prod"]).refuses("RefusedByRule");
+    run(api, &["rollback", "Prod", "--yes"]).refuses("RefusedByRule");
     let refusal = run(api, &["release", "Prod", "--resource", "P", "--yes"]).refuses("RefusedByRule");
     assert_eq!(id_in(&refusal).len(), 40, "{refusal}");
     assert_eq!(world.held("Prod"), "second");

@@ -58,6 +58,7 @@ fn check_that_a_rollback_keeps_the_role(world: &World) {
 #[test]
 fn u9_a_stack_can_do_only_what_its_own_role_may_do() {
     let world = World::start(Options::default().parameter("StackRoles", "arn:aws:iam::*:role/team-*"));
+    world.give_up_data();
     let api = world.aws.api();
     let nothing = json!({});
     let cloudformation = json!({ "Service": "cloudformation.amazonaws.com" });

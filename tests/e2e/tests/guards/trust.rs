@@ -187,7 +187,12 @@ fn u6_a_sweep_of_an_execution_that_works_leaves_it_alone() {
     gate.wait_until_held(PATIENCE).unwrap();
     let lock = world.aws.lock("Works").unwrap();
     let lie = json!({ "action": "sweep", "execution": execution, "status": "ABORTED" });
-    let swept = world.aws.api().invoke("cdkd-save-state", &lie).unwrap();
+    world.aws.api().invoke("cdkd-save-state", &lie).unwrap_err();
+    let swept = world
+        .aws
+        .api()
+        .invoke("cdkd-save-state", &json!({ "action": "sweep", "execution": execution }))
+        .unwrap();
     assert_eq!((&swept["swept"], &swept["status"]), (&json!(0), &json!("RUNNING")));
     assert_eq!(world.aws.lock("Works").unwrap(), lock);
     gate.resume();

@@ -76,6 +76,7 @@ pub(crate) fn adopt(world: &World, stacks: &[&str]) -> Run {
 #[test]
 fn a_stack_is_taken_over_as_it_is_and_the_next_deploy_changes_nothing() {
     let world = world();
+    world.give_up_data();
     let app = || webapp("cdk.out", "WebApp", "AdoptApp", |_| ());
     deploy_with_cloudformation(world.aws.api(), &app(), &[("AdoptApp", "WebApp.template.json")]);
     let run = adopt(&world, &["AdoptApp"]);

@@ -44,6 +44,7 @@ fn warns(run: &Run, texts: &[&str]) {
 #[test]
 fn e43_an_output_that_cloudformation_reads_stays_current_in_a_proxy_stack() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let far = api.in_region(FAR);
     let all = ["Far", "Adopted", "Unread"];
@@ -146,6 +147,7 @@ fn s11_an_attribute_that_repeats_a_secret_is_not_copied_into_a_proxy_stack() {
 #[test]
 fn g13_a_reader_is_known_when_its_producer_is_adopted_after_it() {
     let world = cdkd_e2e::world_of_cloud_control();
+    world.give_up_data();
     let api = world.aws.api();
     let store = |queue: &str| Stack::new("LateNet", &template(queue, &["Name"]));
     let mut resources = json!({ "P": setting(&read("LateNet", "Name", None)) });

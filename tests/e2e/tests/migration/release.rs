@@ -300,6 +300,7 @@ fn a_release_that_was_interrupted_goes_on_and_takes_producers_first() {
 #[test]
 fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() {
     let world = world();
+    world.give_up_data();
     let stays = || App::from(producer("HalfReleasedStays", &[]));
     let half = Stack::with("HalfReleased", &json!({ "T": table("id") }));
     world.deploy_with(stays().stack(half), json!({ "appName": "half-released" })).output();

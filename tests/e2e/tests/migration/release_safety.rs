@@ -51,7 +51,10 @@ fn a_release_with_a_drawn_name_is_refused_until_the_app_has_the_literal() {
 
     template["Resources"]["Table"]["Properties"]["TableName"] = drawn;
     world.deploy(Stack::new(name, &template));
-    give_back(&world, name);
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(!succeeded && said.contains("--recreate DrawnName.Lookup"), "{said}");
+    let (succeeded, said) = release(&world, &[name, "--yes", "--recreate", "Lookup"]);
+    assert!(succeeded, "{said}");
     check_table();
 }
 
@@ -97,7 +100,7 @@ fn the_last_update_of_a_release_replaces_nothing_that_no_change_set_has_shown() 
     let check_table = mark_table(&world, name);
 
     world.fault(&json!({ "type": "AWS::DynamoDB::Table", "match": "unforeseen", "mode": "replace" }));
-    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    let (succeeded, said) = release(&world, &[name, "--yes", "--recreate", "Lookup"]);
     assert!(!succeeded && said.contains("denied by stack policy"), "{said}");
     check_table();
 }

@@ -35,6 +35,7 @@ fn checks(targets: &[(&str, &str)]) -> Value {
 #[test]
 fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() {
     let world = world();
+    world.give_up_data();
     let name = "AdoptPrivate";
     create(&world, name, &checks(&[("A", "1"), ("B", "1"), ("C", "1")]));
     let first = id_in_cloudformation(&world, name, "A");

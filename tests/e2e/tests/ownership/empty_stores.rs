@@ -42,6 +42,7 @@ fn app_sees_order(world: &World, stack: &str) -> bool {
 #[test]
 fn a_retained_table_gets_a_new_key_only_if_the_loss_is_allowed() {
     let world = world();
+    world.give_up_data();
     deploy_full_table(&world, "NewKey", &retained(table("id")));
     let changed = resources("Orders", &retained(table("other")));
 
@@ -62,6 +63,7 @@ fn a_retained_table_gets_a_new_key_only_if_the_loss_is_allowed() {
 #[test]
 fn a_retained_table_that_is_renamed_and_changed_is_a_loss_and_one_that_only_leaves_is_none() {
     let world = world();
+    world.give_up_data();
     deploy_full_table(&world, "Lookalike", &retained(table("id")));
     let mut changed = retained(table("id"));
     changed["Properties"]["StreamSpecification"] = json!({ "StreamViewType": "KEYS_ONLY" });
@@ -69,7 +71,7 @@ fn a_retained_table_that_is_renamed_and_changed_is_a_loss_and_one_that_only_leav
     let guarded = "deploy --moves auto --refuse-data-loss";
 
     let said = command(&world, "Lookalike", &renamed, guarded).refuses("`--moves FILE`");
-    assert!(!said.contains("--moves auto"), "{said}");
+    assert!(!said.contains("only renamed or moved, keep it"), "{said}");
 
     // A failed deploy has retained the empty table, so the next plan creates none.
     roll_back(&world, "Lookalike", renamed.clone());
@@ -92,6 +94,7 @@ fn user_stack(name: &str, data: &str) -> Stack {
 #[test]
 fn a_table_that_goes_to_another_stack_is_a_loss_in_whichever_run_its_user_follows() {
     let world = world();
+    world.give_up_data();
     let table = retained(table("id"));
     let guarded = json!({ "options": { "onDataLoss": "refuse" } });
     let apart = |data: &str| App::from([data_stack(data, &table), user_stack("ApartApi", data)]);
@@ -142,6 +145,7 @@ fn a_table_that_changes_its_type_is_kept_by_the_flag_in_the_hint() {
 #[test]
 fn a_reverted_removal_of_a_retained_table_is_a_loss() {
     let world = world();
+    world.give_up_data();
     let orders = retained(table("id"));
     deploy_full_table(&world, "Reverted", &orders);
     let flag = format!("--adopt Reverted:Orders={}", world.held("Reverted"));
@@ -158,6 +162,7 @@ fn a_reverted_removal_of_a_retained_table_is_a_loss() {
 #[test]
 fn the_empty_table_of_a_failed_revert_is_a_loss_too() {
     let world = world();
+    world.give_up_data();
     let orders = retained(table("id"));
     deploy_full_table(&world, "RevertedTwice", &orders);
     let flag = format!("--adopt RevertedTwice:Orders={}", world.held("RevertedTwice"));
@@ -194,6 +199,7 @@ fn an_edited_value_of_a_secret_is_a_loss() {
 #[test]
 fn another_template_for_a_generated_secret_is_a_loss() {
     let world = world();
+    world.give_up_data();
     let app = |fields: &str| {
         let generator = json!({ "SecretStringTemplate": fields, "GenerateStringKey": "password" });
         json!({ "Login": resource("AWS::SecretsManager::Secret", &json!({ "GenerateSecretString": generator })) })
@@ -217,6 +223,7 @@ fn another_template_for_a_generated_secret_is_a_loss() {
 #[test]
 fn a_new_image_for_an_instance_with_a_data_volume_is_a_loss() {
     let world = world();
+    world.give_up_data();
     let volumes =
         json!({ "BlockDeviceMappings": [{ "DeviceName": "/dev/sdf", "Ebs": { "VolumeSize": 100 } }] });
     let by_template =

@@ -11,6 +11,7 @@ use crate::command_line::command::{folder, run, text};
 #[test]
 fn only_the_stacks_of_the_named_app_are_pruned_and_only_after_an_approval() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let stays = || App::from(producer("PruneStays", &[]));
     let protected = |is: bool| producer("PruneProtected", &[]).property("terminationProtection", json!(is));

@@ -95,6 +95,7 @@ fn p33_a_stopped_move_to_a_new_stack_is_finished_by_the_next_run() {
 #[test]
 fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
     let world = world();
+    world.give_up_data();
     let app =
         || App::from([with_queue("RecreateP", "Jobs", "recreate-x"), consumer("RecreateC", &["recreate-x"])]);
     world.deploy(app());

@@ -89,6 +89,7 @@ fn a_retained_table_that_cloudformation_has_imported_is_not_reused() {
 #[test]
 fn a_destroy_leaves_a_leftover_to_cloudformation() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     leave_bucket_over(&world, "LeftToThem", "left-to-them");
     import_into_cloudformation(&world, "TheirFiles", bucket("left-to-them"), "BucketName");
@@ -104,6 +105,7 @@ fn a_destroy_leaves_a_leftover_to_cloudformation() {
 #[test]
 fn a_leftover_is_imported_only_after_its_release() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     leave_bucket_over(&world, "FormerOwner", "passed-on");
 

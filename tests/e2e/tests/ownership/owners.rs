@@ -72,15 +72,16 @@ fn a_change_of_the_owner_needs_an_approval_and_ends_the_expiry() {
         .output();
     let app = folder(&world, "owned-shared", &plain("OwnedShared", "x").into());
     let deploy = ["deploy", text(&app), "--app-name", "shared-prod"];
-    run(api, &["plan", text(&app), "--app-name", "shared-prod"]).shows("goes from the app `shared-pr`");
-    run(api, &deploy).refuses("it changes which app owns OwnedShared");
+    run(api, &["plan", text(&app), "--app-name", "shared-prod", "--take-over", "OwnedShared"])
+        .shows("goes from the app `shared-pr`");
+    run(api, &deploy).refuses("belongs to the app `shared-pr`");
     let guarded = json!({ "appName": "shared-prod", "options": { "requireApproval": "broadening" } });
     world.deploy_with(plain("OwnedShared", "x"), guarded).refused("ApprovalRequired");
-    let keeping = json!({ "appName": "shared-prod", "keepOwners": true });
+    let keeping = json!({ "keepOwners": true });
     world.deploy_with(plain("OwnedShared", "x"), keeping).refused("ApprovalRequired");
     assert_eq!(owner(&world, "OwnedShared"), "shared-pr");
 
-    run(api, &[&deploy[..], &["--yes"]].concat()).shows("OwnedShared");
+    run(api, &[&deploy[..], &["--take-over", "OwnedShared"]].concat()).shows("OwnedShared");
     assert_eq!(owner(&world, "OwnedShared"), "shared-prod");
     assert!(world.record("OwnedShared")["deploy"]["expiresAt"].is_null());
     run(api, &deploy).shows("unchanged");
@@ -107,7 +108,7 @@ fn a_rollback_keeps_to_the_app_in_its_folder() {
     };
     in_folder(&["rollback", "--to", runs[2].name(), "--yes"])
         .refuses("not a deploy of the app in this folder");
-    in_folder(&["rollback"]).shows("FolderShop");
+    in_folder(&["rollback", "--yes"]).shows("FolderShop");
     assert_eq!([world.held("FolderShop"), world.held("FolderBlog")], ["one", "two"]);
 }
 

@@ -104,6 +104,7 @@ fn p33_a_second_rename_after_a_failed_one_makes_no_empty_twin() {
 #[test]
 fn a_stack_whose_first_deploy_has_failed_is_pruned() {
     let world = cdkd_e2e::world_of_cloud_control();
+    world.give_up_data();
     world.fail(PARAMETER, "CREATE", "first-fails");
     let mut bad = setting(&json!("first-fails"));
     bad["DependsOn"] = json!("Jobs");

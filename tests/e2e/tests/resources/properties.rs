@@ -73,6 +73,7 @@ fn every_property_is_set_changed_and_removed_like_in_a_fresh_create() {
     let trials = trials(&samples);
     // Hundreds of resources would slow down the next test.
     let world = World::start(Options::default());
+    world.give_up_data();
     let stack = |name: &str, value: Option<usize>| {
         let mut resources = samples["parents"].clone();
         for trial in &trials {

@@ -65,6 +65,7 @@ impl<'w, S: Subject> Case<'w, S> {
 
     fn creates_keeps_updates_and_deletes(&self) {
         let world = self.world;
+        world.give_up_data();
         assert_eq!(world.deploy(self.app(1)).word(), "deployed");
         let id = self.only(1);
         let mark = world.mark();
@@ -78,6 +79,7 @@ impl<'w, S: Subject> Case<'w, S> {
     }
 
     fn is_named_by_plan_and_journal(&self) {
+        self.world.give_up_data();
         let named = format!(r#""provider":"{}""#, S::PROVIDER);
         for (app, list) in
             [(self.app(1), "applies"), (self.app(2), "applies"), (self.app_without_it(), "deletes")]

@@ -747,7 +747,7 @@ fn a_resource_is_recreated_in_the_way_that_the_flag_names() {
             .unwrap()
             .arg("deploy")
             .arg(&zip)
-            .args([flag, "Q", "--yes"])
+            .args([flag, "Q", "--allow-data-loss", "Q"])
             .output()
             .unwrap();
         assert!(output.status.success(), "{output:?}");

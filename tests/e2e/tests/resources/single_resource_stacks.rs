@@ -48,6 +48,7 @@ pub(crate) fn single_resource_stacks(world: &World, name: &str) -> Vec<String> {
 #[test]
 fn a_database_that_only_cloudformation_can_make_lives_like_any_other_resource() {
     let world = world();
+    world.give_up_data();
     let name = "OwnDb";
     add_password(&world, name);
     world.deploy(app(name, &json!({})));
@@ -81,6 +82,7 @@ fn a_database_that_only_cloudformation_can_make_lives_like_any_other_resource() 
 #[test]
 fn a_private_type_is_deployed_if_the_registry_of_the_account_has_it() {
     let world = world();
+    world.give_up_data();
     let name = "OwnCheck";
     let app = |kind: &str, target: &str, zone: &str| {
         Stack::with(

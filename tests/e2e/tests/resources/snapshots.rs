@@ -76,6 +76,7 @@ fn code_that_has_failed_once_gets_its_retained_version_back() {
 #[test]
 fn p36_the_alias_of_a_sam_function_follows_a_replaced_queue() {
     let world = world();
+    world.give_up_data();
     let template = sam_template("of-sam", 1, "Sam");
     world.deploy(queue("Sam", "sam-one"));
     world.deploy(Stack::new("SamUser", &template));
@@ -101,6 +102,7 @@ fn p36_the_alias_of_a_sam_function_follows_a_replaced_queue() {
 #[test]
 fn p36_a_handwritten_version_follows_until_it_is_pinned_and_then_holds_its_queue() {
     let world = world();
+    world.give_up_data();
     world.deploy(queue("Pinned", "pinned-one"));
     world.deploy(handwritten(1));
 

@@ -114,6 +114,7 @@ fn keyed_by(key: &Value) -> Value {
 #[test]
 fn an_alarm_brings_back_the_deploy_before_with_its_data() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let name = "Alarmed";
     world.deploy(stack(name, &json!("one"), &json!({ "Table": table("id"), "Gone": queue() })));
@@ -168,6 +169,7 @@ fn the_rollback_that_a_refused_deploy_hints_works_while_the_alarm_is_on() {
 #[test]
 fn an_alarm_rolls_back_new_values_of_ssm_parameters_and_imports() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let set = |value: &str| {
         let parameter = json!({ "Name": "/alarms/key", "Value": value, "Type": "String", "Overwrite": true });
@@ -311,6 +313,7 @@ fn a_consumer_keeps_its_producer_if_the_run_is_stopped_while_it_watches() {
 #[test]
 fn an_alarm_says_that_it_cannot_roll_back_a_stopped_run_and_a_rollback_does() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let alarm = Alarm::create(&world, "alarms-twice");
     let app = |key: &str| {
@@ -342,6 +345,7 @@ fn an_alarm_says_that_it_cannot_roll_back_a_stopped_run_and_a_rollback_does() {
 #[test]
 fn a_recreate_that_is_repeated_after_a_stop_does_not_bring_the_first_resource_back() {
     let world = world();
+    world.give_up_data();
     let alarm = Alarm::create(&world, "alarms-again");
     let app = || stack("AlarmsAgain", &json!("x"), &json!({ "Q": queue() }));
     let recreating = |minutes: u32| {

@@ -54,7 +54,7 @@ fn the_status_has_the_live_commits_through_a_failure_and_a_rollback() {
     assert_eq!(live(&world, stacks), ["d", "d"]);
 
     roll_back("ccccccc").refuses("has succeeded in all of its stacks");
-    roll_back("eeeeeee").refuses("has no run or commit");
+    roll_back("eeeeeee").refuses("has no run `eeeeeee`");
     roll_back("aaaaaaa").shows("deployed");
     assert_eq!(live(&world, stacks), ["a", "a"]);
 }

@@ -19,6 +19,7 @@ fn history(world: &World, stack: &str) -> Vec<Value> {
 #[test]
 fn a_deploy_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let queue = json!({ "Type": QUEUE });
     let first = App::from(with_value("BackA", "one", &json!({ "Old": queue }))).stack(with_value(
@@ -49,7 +50,7 @@ fn a_deploy_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
 
     // A rollback that is repeated changes nothing more.
     for _ in 0..2 {
-        run(api, &["rollback", "--app-name", "back"]).shows("BackB");
+        run(api, &["rollback", "--app-name", "back", "--yes"]).shows("BackB");
         assert_eq!([world.held("BackA"), world.held("BackB")], ["two", "one"]);
     }
     let back = ["rollback", "--to", first.name()];

@@ -46,6 +46,7 @@ fn fail_twice(world: &World, name: &str) -> (String, [String; 2]) {
 #[test]
 fn a_failed_deploy_is_rolled_back_together_with_its_retry() {
     let world = world();
+    world.give_up_data();
     let (orders, _) = fail_twice(&world, "Retried");
 
     let plan = run(world.aws.api(), &["rollback", "Retried*", "--dry-run"]).shows("incomplete");
@@ -61,6 +62,7 @@ fn a_failed_deploy_is_rolled_back_together_with_its_retry() {
 #[test]
 fn a_rollback_of_the_retry_alone_keeps_the_table_that_it_has_not_created() {
     let world = world();
+    world.give_up_data();
     let (orders, [_, retry]) = fail_twice(&world, "Halfway");
 
     world.run("cdkd-deploy", &json!({ "rollbackTo": format!("{retry}~1") })).output();

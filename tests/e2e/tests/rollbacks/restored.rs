@@ -46,6 +46,7 @@ pub fn has_marker(world: &World, stack: &str, id: &str, url: &str) -> bool {
 #[test]
 fn a_retained_table_returns_after_it_has_got_a_new_key() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let app = |key: &str| {
         stack("RestoredKey", &json!({ "Ref": "Orders" }), &json!({ "Orders": retained(table(key)) }))
@@ -79,6 +80,7 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
 #[test]
 fn a_retained_queue_returns_with_the_properties_of_the_deploy() {
     let world = world();
+    world.give_up_data();
     let with = |properties: Value| {
         let queue = retained(json!({ "Type": QUEUE, "Properties": properties }));
         stack("RestoredQueue", &json!("x"), &json!({ "Q": queue, "Lost": self::queue() }))
@@ -103,6 +105,7 @@ fn a_retained_queue_returns_with_the_properties_of_the_deploy() {
 #[test]
 fn an_imported_queue_stays_also_if_an_earlier_run_has_imported_it() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let create = |name: &str| {
         api.json(Json::Sqs, "CreateQueue", &json!({ "QueueName": name })).unwrap()["QueueUrl"].clone()
@@ -138,7 +141,8 @@ fn a_move_between_stacks_is_rolled_back_only_in_both() {
     let url = mark(&world, "RestoredFrom", "Q");
     world.deploy_with(app(json!({}), json!({ "Q": queue() })), json!({ "moveResources": "auto" })).output();
 
-    let refusal = run(api, &["rollback", "RestoredFrom"]).refuses("rollback RestoredFrom RestoredTo");
+    let refusal =
+        run(api, &["rollback", "RestoredFrom", "--yes"]).refuses("rollback RestoredFrom RestoredTo");
     run(api, &["rollback", "RestoredTo", "--yes"]).refuses("was moved from");
     assert_eq!(world.queues("RestoredFrom"), 1);
     run_as_printed(api, &refusal, "cdkdctl rollback").shows("deployed");
@@ -148,6 +152,7 @@ fn a_move_between_stacks_is_rolled_back_only_in_both() {
 #[test]
 fn a_queue_leaves_the_id_of_a_deleted_one_again() {
     let world = world();
+    world.give_up_data();
     let deploy = |ids: &[&str], input: Value| {
         let queues: serde_json::Map<_, _> = ids.iter().map(|&id| (id.to_owned(), queue())).collect();
         let done = world.deploy_with(stack("RestoredIds", &json!("x"), &queues.into()), input);
@@ -170,6 +175,7 @@ fn a_queue_leaves_the_id_of_a_deleted_one_again() {
 #[test]
 fn a_pruned_stack_comes_back_with_what_was_retained_or_has_moved() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let stays = || App::from(stack("RestoredStays", &json!("x"), &json!({})));
     let delayed = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": 44 } });
@@ -287,6 +293,7 @@ fn a_search_for_secrets_cleans_the_retained_resources_in_the_history() {
 #[test]
 fn a_retained_table_that_todays_value_of_a_parameter_does_not_fit_refuses_the_rollback() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let set = |value: &str| {
         let parameter =
@@ -340,6 +347,7 @@ fn store_as_before_the_log(world: &World) {
 #[test]
 fn a_deploy_from_before_the_log_comes_back_where_that_is_certain() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let app = |value: &str, key: &str, mut resources: Value| {
         resources["Orders"] = retained(table(key));
@@ -374,12 +382,12 @@ fn the_rollback_of_a_pull_request_leaves_production_alone_whichever_app_the_call
     let world = world();
     let shared = |resources: Value| stack("RestoredShared", &json!("x"), &resources);
     let taken = || stack("RestoredTaken", &json!("x"), &json!({ "Q": queue() }));
-    let production = json!({ "appName": "restored" });
-    world.deploy_with(shared(json!({})), production.clone()).output();
+    world.deploy_with(shared(json!({})), json!({ "appName": "restored" })).output();
     let own = stack("RestoredPull", &json!("x"), &json!({})).after(&["RestoredShared", "RestoredTaken"]);
     let pull = App::from(shared(json!({}))).stack(taken()).stack(own);
     let pull = world.deploy_with(pull, json!({ "appName": "restored-pr", "stacks": ["RestoredPull"] }));
-    world.deploy_with(App::from(shared(json!({ "Q": queue() }))).stack(taken()), production).output();
+    let taking = json!({ "appName": "restored", "takeOver": ["RestoredTaken"] });
+    world.deploy_with(App::from(shared(json!({ "Q": queue() }))).stack(taken()), taking).output();
     let urls = ["RestoredShared", "RestoredTaken"].map(|stack| (stack, mark(&world, stack, "Q")));
 
     let back = |app: &str| {

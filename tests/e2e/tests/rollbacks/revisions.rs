@@ -66,6 +66,7 @@ fn as_of_an_earlier_version(world: &World, stack: &str, templates: &[(&str, &Val
 #[test]
 fn e50_no_revision_rolls_back_what_the_command_line_tool_has_deployed() {
     let world = world();
+    world.give_up_data();
     let template = json!({ "Resources": { "P": setting(&import("Under-arn")) } });
     world.deploy([queue("Under", "under-one"), Stack::new("Over", &template)]);
     let created =
@@ -97,6 +98,7 @@ fn e50_no_revision_rolls_back_what_the_command_line_tool_has_deployed() {
 #[test]
 fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows() {
     let world = world();
+    world.give_up_data();
     let user = |label: &str, mut resources: Value| {
         let topics = json!({ "Fn::Join": [",", { "Ref": "AWS::NotificationARNs" }] });
         resources["P"] = setting(&json!({ "Fn::Join": ["|", [label, topics, import("Ahead-arn")]] }));
@@ -137,6 +139,7 @@ fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows()
 #[test]
 fn stacks_of_an_earlier_version_follow_and_are_redeployed_and_released() {
     let world = world();
+    world.give_up_data();
     let child = json!({ "Resources": { "P": setting(&import("Base-arn")) } });
     let root = json!({ "Resources": { "Child": nested("child.json", &json!({})) } });
     let app = App::from([queue("Base", "base-one"), Stack::new("Elder", &root).after(&["Base"])]);
@@ -176,6 +179,7 @@ fn stacks_of_an_earlier_version_follow_and_are_redeployed_and_released() {
 #[test]
 fn e51_a_stack_with_a_retired_export_or_an_unfinished_move_is_not_released() {
     let world = world();
+    world.give_up_data();
     let refused = |arguments: &[&str], why: &str| {
         let (succeeded, said) = release(&world, arguments);
         assert!(!succeeded && said.contains("CannotRelease") && said.contains(why), "{said}");

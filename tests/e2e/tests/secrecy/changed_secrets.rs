@@ -38,6 +38,7 @@ fn a_rotated_secret_arrives_with_the_update_of_another_property() {
 #[test]
 fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
     let world = world_of_cloud_control();
+    world.give_up_data();
     let api = world.aws.api();
     let app = |length: u32| {
         let properties = json!({ "Name": "regenerated", "Description": format!("of {length}"), "GenerateSecretString": { "PasswordLength": length } });
@@ -111,6 +112,7 @@ fn a_rollback_returns_to_the_key_that_somebody_has_given_a_secret_by_hand() {
 #[test]
 fn a_secret_leaves_its_key_before_that_is_deleted() {
     let world = world_of_cloud_control();
+    world.give_up_data();
     let api = world.aws.api();
     let app = |has_key: bool, version: &str| {
         let mut resources = json!({

@@ -73,7 +73,7 @@ fn an_installation_goes_on_from_the_copy_of_its_state() {
     api.delete_bucket(&lost).unwrap();
     for refusal in [
         run(&api, &["status"]).refuses("a second time"),
-        run(&api, &["rollback", "CopyP"]).refuses("a second time"),
+        run(&api, &["rollback", "CopyP", "--yes"]).refuses("a second time"),
     ] {
         assert!(
             refusal.contains(
@@ -91,7 +91,7 @@ fn an_installation_goes_on_from_the_copy_of_its_state() {
     world.aws.install(&Options::default().parameter("StateBucket", "state-copy")).unwrap();
     assert_eq!(world.deploy(app(40)).word(), "unchanged");
     world.try_destroy(&["CopyP"]).refused("StackHasActiveImportsError");
-    run(&api, &["rollback", "CopyP"]).shows("deployed");
+    run(&api, &["rollback", "CopyP", "--yes"]).shows("deployed");
     assert_eq!(api.queue(&url).unwrap().unwrap()["VisibilityTimeout"], "30");
     world.destroy_all(&["CopyP", "CopyC"]);
     assert!(!world.queue_lives(&url));

@@ -6,7 +6,7 @@ use cdkd_test_support::picture::{Id, differences, id_of, items, text};
 use serde_json::Value;
 
 use crate::Result;
-use crate::account::{APP_NAME, Account, Snapshot};
+use crate::account::{ALL_STACKS, APP_NAME, Account, Snapshot};
 use crate::history::Commit;
 
 /// What a plan has shown. A row is that of a resource in `docs/contributing/run-documents.md`.
@@ -158,6 +158,13 @@ fn not_done(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Vec<String> {
 }
 
 pub fn check_nothing_is_left(account: &Account, commit: &Commit) -> Result<()> {
-    account.run(&["plan", &commit.assembly.to_string_lossy(), "--app-name", APP_NAME, "--fail"])?;
+    account.run(&[
+        "plan",
+        &commit.assembly.to_string_lossy(),
+        ALL_STACKS,
+        "--app-name",
+        APP_NAME,
+        "--fail",
+    ])?;
     account.run(&["drift", "--fail"]).map(drop)
 }

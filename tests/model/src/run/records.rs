@@ -525,7 +525,6 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
         is_exposed: false,
         has_empty_successor: false,
         leaves_behind: None,
-        has_data_volume: false,
     }
 }
 

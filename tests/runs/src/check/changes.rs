@@ -9,7 +9,6 @@ use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, QUEUE};
 use crate::aws::{handlers, region_of};
-use crate::history::Rule;
 use crate::others::IMPORTER;
 use crate::run::{Command, Run};
 use crate::synthesis::role_name;
@@ -40,16 +39,15 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// A deploy that refuses data loss must not replace a queue with a new, empty one, even if the old queue is
-    /// retained.
+    /// Without consent, a deploy must not replace a queue with a new, empty one, even if the old queue is retained.
     fn check_empty_stores(&self, run: &Run, stack: StackName) -> Checked {
-        if self.runs.len() > 1 || run.outcome(stack) != "deployed" || !Self::refuses_loss(run) {
+        if self.runs.len() > 1 || run.outcome(stack) != "deployed" || !self.guards_data(run, stack) {
             return Ok(());
         }
 
         for (path, old) in &self.before.stack(stack).ids {
             let was_store = self.before.resources.get(old).is_some_and(|old| old.type_name == QUEUE);
-            let is_given_up = run.intent.may_lose.as_ref() == Some(old);
+            let is_given_up = self.is_given_up(run, old);
             let has_moved =
                 STACKS.iter().any(|other| self.after.stack(*other).ids.values().any(|id| id == old));
             if !was_store || is_given_up || has_moved {
@@ -156,9 +154,23 @@ impl Scene<'_> {
         let bound = |what| (Invariant::PlanIsAnUpperBound, what);
         let is_data =
             before.type_name == QUEUE && self.before.stack(stack).ids.values().any(|id| *id == change.id);
-        let is_refused = (Self::refuses_loss(run) || rule == Some(Rule::NamedDataLoss))
-            && intent.may_lose.as_ref() != Some(&change.id);
-        ensure(!(is_data && is_refused), bound("data is lost although that is refused"), detail)
+        let is_refused = self.guards_data(run, stack) && !self.is_given_up(run, &change.id);
+        ensure(!(is_data && is_refused), bound("data is lost that nobody has given up"), detail)
+    }
+
+    /// Whether the input names a resource, by its place before the run or by the place to which it was to move.
+    fn is_given_up(&self, run: &Run, id: &str) -> bool {
+        let consents = run.intent.consents();
+        let places = STACKS.into_iter().flat_map(|stack| {
+            let ids = self.before.stack(stack).ids.iter();
+            ids.filter(|(_, found)| *found == id).map(move |(path, _)| format!("{stack}.{path}"))
+        });
+        let mut names = places.flat_map(|place| {
+            let destination =
+                run.intent.input["moveResources"]["resources"][&place].as_str().map(str::to_owned);
+            destination.into_iter().chain([place])
+        });
+        run.intent.may_lose.as_deref() == Some(id) || names.any(|name| consents.contains(&name))
     }
 
     /// Whether a change uses an acceptable role. A stack acts with the role of the version that it deploys. It may

@@ -586,7 +586,6 @@ impl Generator {
             allow_data_loss: if resource.is_some() && self.has(Feature::Guards, 5) { resource } else { None },
             parameter: (self.chance(15) || self.has(Feature::Conditions, 10)).then(|| self.random.u8(..3)),
             tag: self.chance(4).then(|| self.random.u8(..3)),
-            lost_things: Vec::new(),
             namesakes: Vec::new(),
             notifies: self.chance(4),
             adopts_resources: self.has(Feature::Names, 60),

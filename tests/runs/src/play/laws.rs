@@ -30,7 +30,7 @@ impl Player<'_> {
         self.draw_settings(&outputs);
 
         for intent in upkeep() {
-            let (run, _) = self.run(intent, None, &[]).await?;
+            let (run, _) = self.run_with_consent(intent, None, &[]).await?;
             self.check_nothing_has_changed(&run, deployed, &outputs)?;
         }
 

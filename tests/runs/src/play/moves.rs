@@ -93,7 +93,7 @@ impl Player<'_> {
         let Some(intent) = self.deploy(&Deploy { moves_equal: true, ..Deploy::default() }) else {
             return Ok(());
         };
-        let (run, _) = self.run(intent, None, &[]).await?;
+        let (run, _) = self.run_with_consent(intent, None, &[]).await?;
         if !run.has_succeeded() || STACKS.iter().any(|name| self.checker.view.stack(*name).is_moving) {
             let what = "a run without faults does not finish the moves";
             return Err(Violation::new(Invariant::NoDeadEnd, what, &format!("{:?}", run.failure)));

@@ -74,7 +74,7 @@ impl Player<'_> {
         self.apps.stacks.remove(&importer);
 
         if let Some(intent) = intent {
-            self.run(intent, None, &[]).await?;
+            self.run_with_consent(intent, None, &[]).await?;
         }
         Ok(Some(importer))
     }
@@ -83,7 +83,7 @@ impl Player<'_> {
         if let Some(intent) =
             self.destroy(&Destroy { stacks: Vec::from_iter(importer), ..Destroy::default() })
         {
-            self.run(intent, None, &[]).await?;
+            self.run_with_consent(intent, None, &[]).await?;
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl Player<'_> {
 
             let deploy = Deploy { app: app_of(name), ..Deploy::default() };
             let Some(intent) = self.deploy(&deploy) else { continue };
-            let (run, _) = self.run(intent, None, &[]).await?;
+            let (run, _) = self.run_with_consent(intent, None, &[]).await?;
             if run.has_succeeded() {
                 self.check_stays_unchanged(&deploy, &run).await?;
                 *self.coverage.ends.entry("unchanged after a night of upkeep".to_owned()).or_default() += 1;

@@ -6,7 +6,7 @@ use cdkd_core::input::options::{OnExportChange, OnExportRemoval, Options};
 use cdkd_core::next_command::PrintedCommand;
 
 use super::Player;
-use crate::app::{Edit, Resource, Role, STACKS, Setting, Stack, StackName, app_of, is_nested, things};
+use crate::app::{Edit, Resource, Role, STACKS, Setting, Stack, StackName, app_of, is_nested};
 use crate::aws::cloud::{Refusal, queue_url};
 use crate::aws::region_of;
 use crate::aws::types::{ROLE_POLICY, id_of};
@@ -105,7 +105,7 @@ impl Player<'_> {
         loop {
             self.account.tell(|| "---- the way on".to_owned());
             let Some(intent) = self.deploy(&deploy) else { return Ok(None) };
-            let (run, _) = Box::pin(self.run(intent, None, &[])).await?;
+            let (run, _) = Box::pin(self.run_with_consent(intent, None, &[])).await?;
             let Some(failure) = &run.failure else { return Ok(None) };
 
             let mut next = with_hint(&deploy, &failure.hint);
@@ -126,7 +126,7 @@ impl Player<'_> {
             let Some(intent) = hinted.and_then(|rollback| self.rollback(&rollback)) else {
                 return Ok(Some(failure.clone()));
             };
-            Box::pin(self.run(intent, None, &[])).await?;
+            Box::pin(self.run_with_consent(intent, None, &[])).await?;
             has_rolled_back = true;
         }
     }
@@ -208,7 +208,7 @@ impl Player<'_> {
             else {
                 return Ok(());
             };
-            match self.run(intent, None, &[]).await? {
+            match self.run_with_consent(intent, None, &[]).await? {
                 (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
                 (run, _) if run.has_succeeded() && self.account.reads_settings.get() => {
                     return Box::pin(self.check_stays_unchanged(&deploy, &run)).await;
@@ -239,13 +239,6 @@ fn with_hint(deploy: &Deploy, hint: &str) -> Deploy {
     next.adopts_resources |= names(["--adopt", "`adopt`"]);
     next.never_expires |= hint.contains("--expire-in never");
     next.prunes |= names(["--prune", "`prune`"]);
-
-    for value in hint.split("--allow-data-loss ").skip(1) {
-        let address = value.trim_end_matches([' ', '`']).to_owned();
-        if address.contains(things::PREFIX) && !next.lost_things.contains(&address) {
-            next.lost_things.push(address);
-        }
-    }
     next
 }
 

@@ -41,10 +41,9 @@ pub fn measure() -> Result<Vec<Row>, String> {
     let update = Durations::from_emulator(&aws)?.code_update();
     for (stacks, around) in [1, 10].into_iter().zip(AROUND) {
         // The first deploys create the stacks and start the functions.
-        for (name, deploy) in [
-            ("Api", &cdkd(&["--refuse-data-loss"]) as &dyn Fn(&Path) -> _),
-            ("Cdk", &cdk(&["--require-approval=never"])),
-        ] {
+        for (name, deploy) in
+            [("Api", &cdkd(&[]) as &dyn Fn(&Path) -> _), ("Cdk", &cdk(&["--require-approval=never"]))]
+        {
             deploy(&changes.next(name, stacks)?)?;
         }
         deploy_seconds(&aws, &changes.next("Api", stacks)?)?;

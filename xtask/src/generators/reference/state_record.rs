@@ -25,7 +25,10 @@ fn items() -> Vec<String> {
     for (path, text) in sources() {
         let is_in_state =
             path.starts_with("shared/core/src/state/") && Path::new(&path).extension() == Some("rs".as_ref());
-        if is_in_state || path == "shared/core/src/input/triggers.rs" {
+        if is_in_state
+            || ["shared/core/src/input/triggers.rs", "shared/core/src/input/commit.rs"]
+                .contains(&path.as_str())
+        {
             items.extend(text.split("\n\n").map(str::to_owned));
         }
     }

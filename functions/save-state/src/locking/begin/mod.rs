@@ -22,6 +22,7 @@ use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::{RunConfig, StackOfLevel};
+use cdkd_core::run::plan::leftovers_that_need_consent;
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::queue::waves::{MOST_STACKS, check_size};
@@ -163,7 +164,12 @@ async fn begin_deploy(
     let clean_up_order = imports.with_edges(move_dependencies).with_edges(indirect_dependencies);
 
     let recover = locked.iter().any(|stack| stack.recover);
-    let needs_preparing = task.needs_preparing() || locked.iter().any(LockedStack::concerns_other_stacks);
+    // Only `prepare` finds out which leftovers `--allow-data-loss` names.
+    let has_leftover = |stack: &LockedStack| leftovers_that_need_consent(&stack.record).next().is_some();
+    let may_delete_leftovers = !task.guards.data.allowed.is_empty() && locked.iter().any(has_leftover);
+    let needs_preparing = task.needs_preparing()
+        || may_delete_leftovers
+        || locked.iter().any(LockedStack::concerns_other_stacks);
 
     // `publish-assets` may have written documents about some of the stacks. The response has to pass their digests on.
     let mut earlier_documents: BTreeMap<RecordKey, _> =

@@ -63,7 +63,7 @@ pub(super) async fn find_stacks_and_write_config(
     check_resources_to_retain(invocation, &keys, &records, &input.retain).await?;
 
     let mut refusals = Vec::new();
-    let mut warnings = input.warnings.clone();
+    let mut warnings = Vec::new();
     let view = View::with_catalog(invocation, &catalog);
     // A dry run skips this, because the verdict on its plan reports the same refusals and readers.
     if !run.dry_run {

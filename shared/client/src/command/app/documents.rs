@@ -6,7 +6,7 @@ use cdkd_core::assembly::archive::path::resolve;
 use cdkd_core::assembly::manifests::manifest::{ArtifactKind, Manifest};
 use cdkd_core::assembly::manifests::tree::Assembly;
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
-use cdkd_core::assembly::stacks::accounts::{Accounts, split};
+use cdkd_core::assembly::stacks::accounts::{Accounts, StageOrder, split};
 use cdkd_core::assembly::stacks::bundling::Documents;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::json::to_utf8;
@@ -36,9 +36,14 @@ impl App {
 
     /// Splits a request that includes other accounts into one run for each account. `zip` is the result of
     /// [`Self::zip`].
-    pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Option<Accounts> {
+    pub fn accounts(
+        &self,
+        zip: Option<&[u8]>,
+        request: &Request,
+        stage_order: StageOrder,
+    ) -> Option<Accounts> {
         // Errors in the assembly are ignored here, because the run reports them.
-        self.inspect(zip, |assembly, documents| split(assembly, request, documents)).ok()?
+        self.inspect(zip, |assembly, documents| split(assembly, request, stage_order, documents)).ok()?
     }
 
     /// Reads the stacks that a request selects, with their templates.

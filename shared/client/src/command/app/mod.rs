@@ -5,6 +5,7 @@
 //!
 //! - `find` builds an `App` from the arguments and the settings.
 //! - `listing` synthesizes an app only to list its stacks.
+//! - `git` reads the commit that is checked out.
 //! - `documents` reads the manifests and templates of the assembly.
 
 pub(super) mod argument;
@@ -13,6 +14,7 @@ mod compiler_errors;
 mod documents;
 mod find;
 pub(super) mod folder;
+mod git;
 mod listing;
 pub(super) mod patterns;
 pub(super) mod relay;
@@ -33,6 +35,7 @@ use tempfile::TempDir;
 
 pub use self::documents::read_stacks;
 use self::folder::DEFAULT_OUTPUT;
+pub use self::git::Git;
 use self::relay::{Relayed, Route};
 use self::settings::Settings;
 use self::synthesis::cli;
@@ -87,22 +90,14 @@ impl App {
         if self.has_own_settings { self.settings.app_name() } else { Ok(None) }
     }
 
-    /// Returns the commit that is checked out where the app is, if Git tracks its `cdk.json`.
-    pub fn commit(&self) -> Option<String> {
-        // Git prints one hash for each argument. `HEAD:./cdk.json` is there only to make Git fail if the commit does
-        // not contain the app's `cdk.json`.
-        let git_output = std::process::Command::new("git")
-            .args(["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])
-            .current_dir(Path::new(".").join(&self.settings.folder))
-            .output()
-            .ok()?;
-        if !git_output.status.success() {
-            return None;
-        }
+    /// Returns `allowDataLoss` from the app's `cdk.json`.
+    pub fn allowed_data_loss(&self) -> Result<Vec<String>> {
+        if self.has_own_settings { self.settings.allowed_data_loss() } else { Ok(Vec::new()) }
+    }
 
-        let hashes = String::from_utf8_lossy(&git_output.stdout);
-        let commit = hashes.trim().lines().next()?;
-        Some(commit.to_owned())
+    /// Returns Git for the folder of the app, or `None` for an assembly from elsewhere, whose commit is not known.
+    pub fn git(&self) -> Option<Git> {
+        (self.has_own_settings || self.source.is_some()).then(|| Git::in_folder(&self.settings.folder))
     }
 
     /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`.

@@ -13,7 +13,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
 use cdkd_core::assembly::stacks::glob::glob_matches;
-use cdkd_core::assembly::stacks::select::{find_stacks, stack_not_found_error, unambiguous_name};
+use cdkd_core::assembly::stacks::select::{TOP_LEVEL, find_stacks, stack_not_found_error, unambiguous_name};
 use globset::{GlobBuilder, GlobMatcher};
 
 /// Indices in [`Assembly::stacks`].
@@ -89,17 +89,21 @@ fn begins_with_list_items(after_brace: &str) -> bool {
 
 /// Returns the stacks that one word matches: by construct path, or else by stack name or artifact id.
 fn stacks_of_word(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
+    if word == TOP_LEVEL && wildcards == Wildcards::OnlyPaths {
+        return top_level(assembly);
+    }
     let by_path = match glob(word) {
         Some(matcher) => indices_where(assembly, |stack| matcher.is_match(&stack.artifact.display_name)),
         // `glob` refuses a word such as `Api.v2`. The simpler rules take its unusual characters literally.
         None => indices_where(assembly, |stack| glob_matches(word, &stack.artifact.display_name)),
     };
 
-    let may_be_name = wildcards == Wildcards::AlsoNames || !is_pattern(word);
-    // As a path, `*` matches `Api` but not `Dev/Api`. As a name, it matches both.
-    let needs_names = by_path.is_empty() || word == "*";
-    if may_be_name && needs_names {
+    if !is_pattern(word) && by_path.is_empty() {
         return find_stacks(assembly, word).into_iter().collect();
+    }
+    // As a path, `*` matches `Api` but not `Dev/Api`. As a name, it matches both.
+    if wildcards == Wildcards::AlsoNames && (by_path.is_empty() || word == "*") {
+        return indices_where(assembly, |stack| glob_matches(word, &stack.artifact.name));
     }
     by_path
 }
@@ -164,9 +168,9 @@ pub fn stacks_for_deploy_input(assembly: &Assembly, words: &[String], account: &
 
     let mut names = Vec::new();
     for word in words {
-        let matched = stacks_of_word(assembly, word, Wildcards::AlsoNames);
+        let matched = stacks_of_word(assembly, word, Wildcards::OnlyPaths);
         let matched_by_deploy = find_stacks(assembly, word);
-        if matched.iter().eq(&matched_by_deploy) {
+        if matched.is_empty() || matched.iter().eq(&matched_by_deploy) {
             names.push(word.clone());
         } else {
             names.extend(stacks_at(assembly, &matched).map(|stack| unambiguous_name(assembly, stack)));
@@ -217,7 +221,7 @@ mod tests {
         let table = [
             ("Web", "/Web"),
             ("tools Dev/* * Missing", "tools Dev/* * Missing"),
-            ("Dev*", "DevTools"),
+            ("Dev*", "Dev*"),
             ("Dev-*", "Dev-*"),
             ("!Web", "Europe DevTools Dev/Api"),
             ("* !Web !tools", "Europe"),

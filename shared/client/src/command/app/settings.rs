@@ -68,10 +68,19 @@ impl Settings {
         }
     }
 
-    /// Returns `appName` from `cdk.json`. The user's file is ignored, because it applies to all apps.
     pub fn app_name(&self) -> Result<Option<String>> {
+        self.of_app().text("appName")
+    }
+
+    pub fn allowed_data_loss(&self) -> Result<Vec<String>> {
+        let form = r#"a list of construct paths or patterns, such as `["Dev/**"]`"#;
+        Ok(self.of_app().get("allowDataLoss", form)?.unwrap_or_default())
+    }
+
+    /// Returns the settings without the user's file, which applies to all apps.
+    fn of_app(&self) -> Self {
         let app_files = self.files.iter().filter(|(file, _)| file.ends_with(CDK_JSON)).cloned().collect();
-        Self { folder: self.folder.clone(), files: app_files }.text("appName")
+        Self { folder: self.folder.clone(), files: app_files }
     }
 
     pub fn has(&self, name: &str) -> bool {

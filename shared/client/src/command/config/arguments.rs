@@ -77,6 +77,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
 
     let mut arguments = parse_with_added_settings(&line)?;
     arguments.config.set_app(&app_argument);
+    arguments.config.changes_stacks = arguments.command.changes_deployed_stacks();
     set_missing_region(&mut arguments.config, added_settings);
     add_notes(&mut arguments.config, command, &settings_files, app.as_ref());
     Ok(arguments)

@@ -84,6 +84,9 @@ pub struct Config {
     /// The names and patterns of stacks, as they were given.
     #[arg(skip)]
     pub stacks: Vec<String>,
+    /// Whether the command changes the deployed stacks that it selects. In the folder of an app, they have to be that app's.
+    #[arg(skip)]
+    pub changes_stacks: bool,
     /// The flags that are passed on to the CDK command line tool.
     #[arg(skip)]
     pub for_cdk: Vec<String>,

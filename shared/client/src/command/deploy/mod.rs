@@ -10,7 +10,6 @@ mod accounts;
 pub(super) mod approve;
 pub(super) mod cancel;
 pub(super) mod destroy;
-mod extra_stacks;
 mod file_changes;
 pub(super) mod list;
 pub(super) mod local;
@@ -34,7 +33,7 @@ use std::path::Path;
 use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::NextCommand;
 use cdkd_core::input::execution::StartDeploy;
-use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
+use cdkd_core::input::options::{Approval, LockTimeout, Wait};
 use cdkd_core::name::RecordKey;
 use cdkd_core::render::result::{AssetCounts, ResultView};
 use cdkd_core::run::rollback::command_to_undo_run;
@@ -67,7 +66,7 @@ pub struct Deploy {
     /// The changes that need an approval: never, any-change, broadening or destructive
     #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     require_approval: Option<Approval>,
-    /// Approves all changes
+    /// Approves the changes without a prompt. It gives up no data
     #[arg(long, short)]
     yes: bool,
     /// Accepted for compatibility with the CDK CLI; cdkd never skips a stack
@@ -89,7 +88,8 @@ pub struct Deploy {
     /// earlier
     #[arg(long)]
     no_early_creates: bool,
-    /// How many stacks are deployed at the same time; the default and the maximum is 40
+    /// How many stacks are deployed at the same time, up to 40. Without it, stages are deployed one after the other, and the
+    /// stacks of a stage in parallel
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
     stack_concurrency: Option<NonZero<u32>>,
     /// Waits up to this many seconds, or a time such as `10m`, for other deploys or destroys of the same stacks to finish
@@ -107,7 +107,7 @@ pub struct Deploy {
     /// Does not show the logs of Lambda functions in watch mode
     #[arg(long)]
     pub no_logs: bool,
-    /// Refuses changes that lose data, as `watch` does. Every deploy already updates function code directly
+    /// Accepted for compatibility with the CDK CLI; every deploy updates function code directly
     #[arg(long)]
     hotswap: bool,
     /// Accepted for compatibility with the CDK CLI, but not needed
@@ -172,7 +172,11 @@ impl Deploy {
         approver.is_installation_proven = previous_client.is_some_and(|previous_client| {
             previous_client.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
-        self.protect_data_in_watch_and_hotswap(&mut request, approver, terminal);
+        if self.has_earlier_run.get() {
+            // Otherwise `watch --recreate Table` would replace the table at each save. The flag is dropped even after
+            // a failed run, which may have replaced the table already. The new table may hold data by now.
+            request.input.recreate.clear();
+        }
 
         if config.print {
             request.input.options.require_approval = approver.level_without_question();
@@ -182,9 +186,6 @@ impl Deploy {
         // `watch` never connects to other accounts, so it starts runs only in the caller's account.
         if !self.watch {
             Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
-        }
-        if !self.has_earlier_run.get() {
-            self.guard_extra_stacks(&mut request, approver, terminal).await;
         }
 
         let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
@@ -211,37 +212,6 @@ impl Deploy {
         terminal.print(&show::result(&ended, config.json, terminal));
         outputs_file_result?;
         Ok(Some((request.client, ended.view)))
-    }
-
-    /// Drops `--recreate` from the later deploys of `watch`, and makes `watch` and `--hotswap` refuse data loss unless
-    /// the user can be asked.
-    fn protect_data_in_watch_and_hotswap(
-        &self,
-        request: &mut Request,
-        approver: Approver,
-        terminal: &Terminal,
-    ) {
-        if self.has_earlier_run.get() {
-            // Otherwise `watch --recreate Table` would replace the table at each save. The flag is dropped even after
-            // a failed run, which may have replaced the table already. The new table may hold data by now.
-            request.input.recreate.clear();
-        }
-        // Saving a file is no consent to deleting a table. And a user of `--hotswap` expects no deletes, because CDK's
-        // hotswap makes none.
-        if (self.watch || self.hotswap) && !approver.may_ask(terminal) {
-            request.input.options.on_data_loss = OnDataLoss::Refuse;
-        }
-    }
-
-    /// Warns about stacks that `cdk deploy` would not deploy, and protects their data.
-    async fn guard_extra_stacks(&self, request: &mut Request, approver: Approver, terminal: &Terminal) {
-        let may_add_producer =
-            Box::pin(extra_stacks::warn(request, &self.planning.selection, terminal)).await;
-        // For example, the user deploys `Api`, which imports a new export of `Data`. The run then deploys `Data` too,
-        // with all its other edits. Nobody has asked for these edits, so the run must not delete data.
-        if may_add_producer && !approver.may_ask(terminal) {
-            request.input.options.on_data_loss = OnDataLoss::Refuse;
-        }
     }
 
     /// Returns the path of `--outputs-file`. An empty path cancels the setting in `cdk.json`.

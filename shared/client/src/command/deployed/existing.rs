@@ -78,10 +78,10 @@ impl Existing {
 
 impl Deployed<'_> {
     /// Like `existing`, but returns only the names of the selected stacks, and their region if they share one. Without arguments, the list
-    /// is empty.
+    /// is empty, unless the command changes stacks in the folder of an app.
     pub async fn find(&self) -> Result<NamedStacks> {
         if self.config.stacks.is_empty() && self.config.app_path.is_none() {
-            return Ok(self.as_names_in_aws(&[]));
+            return Ok(Box::pin(self.all_of_app()).await?.unwrap_or_else(|| self.as_names_in_aws(&[])));
         }
 
         let has_all_flag = false;
@@ -120,6 +120,7 @@ impl Deployed<'_> {
                 let is_app_broken = !error.is(Code::AppNotFound);
                 let named =
                     self.find_without_app(among).await.ok_or_else(|| with_hint_to_use_names(error))?;
+                Box::pin(self.refuse_stacks_of_other_apps(BTreeSet::new(), &named.stacks)).await?;
                 return Ok(if is_app_broken { Existing::Guessed(named) } else { Existing::Named(named) });
             }
         };
@@ -134,6 +135,7 @@ impl Deployed<'_> {
         if let Some(word) = not_in_app.iter().find(|word| !is_exact_name(word)) {
             return Err(Box::pin(self.not_in_app_error(&assembly, word)).await);
         }
+        Box::pin(self.refuse_stacks_of_other_apps(stacks.keys().cloned().collect(), &not_in_app)).await?;
         if stacks.is_empty() {
             // No word matches the app. If the app's own stacks are all deployed, the named stack has simply been
             // removed from the app. Otherwise the app may have synthesized other stacks than it did for the deploy, for
@@ -188,6 +190,13 @@ impl Deployed<'_> {
             && self.client.find_stack(&name_in_aws, self.config.region_on_command_line()).await.is_ok();
         if !is_still_deployed {
             return with_hint_to_use_names(error);
+        }
+
+        if let Err(refusal) =
+            Box::pin(self.refuse_stacks_of_other_apps(BTreeSet::new(), std::slice::from_ref(&name_in_aws)))
+                .await
+        {
+            return refusal;
         }
 
         let typed_words: Vec<String> =

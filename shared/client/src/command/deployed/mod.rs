@@ -11,13 +11,15 @@
 //! - `find_to_read`, `names_to_read` and `filter`: for read-only commands, whose patterns match all deployed stacks if there is no app.
 //! - `to_release` and `stacks_to_adopt`: for `release` and `adopt`.
 //!
-//! Two parts serve several commands:
+//! Three parts serve several commands:
 //!
+//! - `own_app` keeps a command from changing a stack of another app.
 //! - `namesakes` keeps a command from touching a stack of the same name in another region.
 //! - `resources` reads the resources of the stacks, and resolves their construct paths.
 
 mod existing;
 mod namesakes;
+mod own_app;
 mod released;
 mod resources;
 mod to_adopt;
@@ -103,10 +105,13 @@ impl Deployed<'_> {
             Ok((_, assembly)) => assembly,
             Err(error) => {
                 self.refuse_paths_of_other_stacks(&error).await?;
+                Box::pin(self.refuse_stacks_of_other_apps(BTreeSet::new(), words)).await?;
                 return Ok(self.as_names_in_aws(words));
             }
         };
-        let Lookup { mut in_app, not_in_app } = self.look_up(&assembly, words, Wildcards::AlsoNames)?;
+        let wildcards = if self.config.changes_stacks { Wildcards::OnlyPaths } else { Wildcards::AlsoNames };
+        let Lookup { mut in_app, not_in_app } = self.look_up(&assembly, words, wildcards)?;
+        Box::pin(self.refuse_stacks_of_other_apps(in_app.keys().cloned().collect(), &not_in_app)).await?;
         if in_app.is_empty() {
             return Ok(self.as_names_in_aws(&not_in_app));
         }
@@ -276,7 +281,7 @@ fn is_exact_name(word: &str) -> bool {
 /// Adds the hint that deployed stacks can be named without the app, for an error about a missing or broken app.
 fn with_hint_to_use_names(error: Error) -> Error {
     let other_way = format!(
-        "you can also use the stack names that {} lists, which work without the app",
+        "in another folder, you can use the stack names that {} lists, which work without the app",
         NextCommand::status()
     );
     let hint = error.hint.as_ref().map_or_else(|| other_way.clone(), |hint| format!("{hint}; {other_way}"));

@@ -25,13 +25,13 @@ impl Deployed<'_> {
         };
 
         let Lookup { in_app: mut stacks, not_in_app } =
-            self.look_up(&assembly, &app.stacks, Wildcards::AlsoNames)?;
-        for name in &not_in_app {
-            if !is_exact_name(name) {
-                return Err(stack_not_found_error(&assembly, name).into());
-            }
-            let region = self.config.region.as_deref().unwrap_or(client.region.as_str());
-            stacks.entry(RecordKey::parse(name, region)?).or_default();
+            self.look_up(&assembly, &app.stacks, Wildcards::OnlyPaths)?;
+        if let Some(name) = not_in_app.first() {
+            let error = Error::from(stack_not_found_error(&assembly, name));
+            let other_way =
+                "to adopt a stack that the app does not have, run the command outside of the app's folder";
+            let hint = format!("{}; {other_way}", error.hint.as_deref().unwrap_or_default());
+            return Err(error.hint(hint));
         }
 
         // A stack that is named exactly has to exist. But a pattern, or the whole app, may include stacks that were

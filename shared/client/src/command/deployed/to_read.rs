@@ -13,7 +13,7 @@ use crate::app::patterns::{glob, is_exclusion, is_pattern};
 use crate::deploy::region_runs::NamedStacks;
 
 /// Names and patterns of stacks in AWS, with an optional region. An empty filter matches all stacks.
-pub struct StackFilter(NamedStacks);
+pub struct StackFilter(pub(super) NamedStacks);
 
 impl StackFilter {
     /// Whether the filter matches a stack. A word that begins with `!` excludes stacks.

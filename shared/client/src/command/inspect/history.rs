@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use cdkd_client::{Client, DeployedResource, EntryStatus, Error, FormerDeploy, HistoryItem, Result};
+use cdkd_core::assembly::input::Claims;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::history::Entry;
 use cdkd_core::text::one_line;
@@ -109,7 +110,7 @@ fn print_former_deploys(deploys: &[FormerDeploy], config: &Config, terminal: &Te
             stack.stack.to_string(),
             stack.region.to_string(),
             one_line(&claims.started_by).into(),
-            one_line(&claims.commit).chars().take(COMMIT_LENGTH).collect(),
+            commit_cell(claims),
             kind.to_string(),
         ]
     });
@@ -150,7 +151,7 @@ fn row(
         stack.stack.to_string(),
         stack.region.to_string(),
         one_line(&entry.claims.started_by).into(),
-        one_line(&entry.claims.commit).chars().take(COMMIT_LENGTH).collect(),
+        commit_cell(&entry.claims),
         format!("{}{status_suffix}", key.occasion),
         summary_of_changes(entry, name_of, if is_verbose { usize::MAX } else { MAX_LISTED_CHANGES }),
     ]
@@ -169,4 +170,10 @@ fn summary_of_changes(entry: &Entry, name_of: impl Fn(&str) -> String, limit: us
         descriptions.push(format!("and {unlisted_count} more"));
     }
     if descriptions.is_empty() { "no resource changes".to_owned() } else { descriptions.join(", ") }
+}
+
+/// Returns the start of a commit, with Git's own mark for uncommitted changes.
+fn commit_cell(claims: &Claims) -> String {
+    let mark = if claims.dirty { "-dirty" } else { "" };
+    format!("{:.COMMIT_LENGTH$}{mark}", one_line(&claims.commit))
 }

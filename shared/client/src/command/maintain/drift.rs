@@ -121,10 +121,10 @@ pub struct Drift {
     pub stacks: Vec<String>,
     /// Reverts the drift, and deploys nothing else
     #[arg(long, conflicts_with_all = ["accept", "fail"])]
-    revert: bool,
+    pub revert: bool,
     /// Saves the live values in the stack's state, so that the next deploy changes them back to those of the app
     #[arg(long)]
-    accept: bool,
+    pub accept: bool,
     /// Fails if any resource has drifted
     #[arg(long)]
     fail: bool,

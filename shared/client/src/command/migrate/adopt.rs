@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use cdkd_client::{Client, Error, InCloudFormation, Machine, Result};
 use cdkd_core::NextCommand;
 use cdkd_core::assembly::input::StackValues;
-use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{self, SelectedStack};
 use cdkd_core::drift::consent;
 use cdkd_core::drift::report::CheckedStack;
@@ -138,7 +137,6 @@ fn non_ascii_texts(app: &App, region_run: &NamedStacks, client: &Client) -> Vec<
         account,
         parameters: StackValues::default(),
         publish_only: false,
-        exporters: Exporters::NONE,
     };
     let selected = app.select(request).map_or_default(|selection| selection.stacks);
     let templates = selected.iter().flat_map(SelectedStack::all_templates);

@@ -1,7 +1,7 @@
 //! `import` adds existing AWS resources to a stack, like `cdk import`.
 //!
-//! It collects their physical ids from `--adopt`, from a mapping file, or by asking. Then it starts a normal deploy, which adopts these
-//! resources instead of creating them.
+//! It collects their physical ids from `--adopt`, from a mapping file, or by asking. Then it starts a deploy that adopts these
+//! resources, and leaves the rest of the stack as it is.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,17 +10,15 @@ use cdkd_client::{Error, Result};
 use cdkd_core::input::execution::Adoption;
 use cdkd_core::input::options::Approval;
 use cdkd_core::stack_plan::Operation;
-use cdkd_core::stack_plan::view::StackView;
 use cdkd_core::{Code, schema};
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use crate::app::patterns;
 use crate::app::settings::{read_json, unusable};
 use crate::config::Config;
-use crate::deploy::approve::{Approver, deploy, deploy_plan};
+use crate::deploy::approve::{Approver, deploy};
 use crate::deploy::request::{PlanArguments, Request};
-use crate::deploy::saved_plans;
-use crate::screen::follow::Ended;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
@@ -57,47 +55,21 @@ impl Import {
                 .hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"));
         }
         request.input.adopt = Some(Adoption::Resources(physical_ids));
+        request.input.import_only = true;
         if config.print {
             request.print(config, terminal);
             return Ok(());
         }
 
-        let ended = Box::pin(self.deploy(&mut request, terminal)).await?.succeeded()?;
+        let approver = Approver {
+            approval: terminal.can_ask().then_some(Approval::AnyChange),
+            has_yes_flag: self.yes,
+            is_installation_proven: false,
+        };
+        let ended = Box::pin(deploy(&mut request, approver, terminal)).await?.succeeded()?;
         terminal.print(&show::result(&ended, config.json, terminal));
         Ok(())
     }
-
-    /// Deploys the request. Unlike `cdk import`, this also deploys the stack's other changes, so every change needs an
-    /// approval. There is one exception: if nobody can be asked, a plan that only imports is deployed without `--yes`,
-    /// unless the installation's rule `SavedPlanStacks` applies to it.
-    async fn deploy(&self, request: &mut Request, terminal: &Terminal) -> Result<Ended> {
-        if !self.yes && !terminal.can_ask() {
-            let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
-            if let Some(id) = planned.plan_id()
-                && planned.stack_plans().iter().all(only_imports)
-                && saved_plans::reason(&planned).is_none()
-            {
-                return Box::pin(deploy_plan(request, id, terminal)).await;
-            }
-        }
-
-        let approver = Approver {
-            approval: Some(Approval::AnyChange),
-            has_yes_flag: self.yes,
-            // Only `watch` sets this, after an earlier deploy has shown that the installed cdkd obeys its guards.
-            is_installation_proven: false,
-        };
-        Box::pin(deploy(request, approver, terminal)).await
-    }
-}
-
-/// Whether a plan only imports resources. It may add outputs, exports and stack settings, but it must not change or
-/// remove existing ones, which are those with a `before` value.
-fn only_imports(plan: &StackView) -> bool {
-    plan.resources.iter().all(|resource| resource.is(Operation::Adopt))
-        && plan.published().all(|output| output.before.is_none())
-        && plan.settings.iter().all(|setting| setting.before.is_none())
-        && plan.moves.is_empty()
 }
 
 /// Returns the physical ids in a mapping file, each with its name in the form `STACK:LOGICAL_ID`.
@@ -115,7 +87,11 @@ fn only_stack(request: &Request) -> Result<String> {
     if let Some(app) = request.app.as_ref()
         && stacks.is_empty()
     {
-        stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
+        let assembly = app.all_stacks()?;
+        let top_level = patterns::stacks_at(&assembly, &patterns::top_level(&assembly))
+            .map(|stack| stack.artifact.name.clone())
+            .collect::<Vec<_>>();
+        stacks.extend(top_level);
     }
 
     let [stack] = stacks.as_slice() else {
@@ -168,7 +144,7 @@ async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<S
         for resource in plan.resources.iter().filter(|resource| resource.is(Operation::Create)) {
             let name = format!("{}:{}", plan.stack, resource.id);
             let id = terminal.ask(&format!(
-                "The physical id of {name} ({}), or leave empty to create it: ",
+                "The physical id of {name} ({}), or leave empty to skip it: ",
                 resource.type_name
             ))?;
             if !id.is_empty() {

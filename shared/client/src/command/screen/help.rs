@@ -31,7 +31,10 @@ const OPTIONS_BY_HEADING: [(&str, SpacedNames); 7] = [
         "Settings of stacks",
         "parameter no-previous-parameters tags notification-arns expire-in use-cdk-bootstrap-assets",
     ),
-    ("Approval and data", "yes require-approval refuse-data-loss allow-data-loss plan dry-run"),
+    (
+        "Approval and data",
+        "yes require-approval refuse-data-loss allow-data-loss allow-older-commit take-over plan dry-run",
+    ),
     ("Resources", "moves adopt import-existing-resources recreate prune retain retain-all"),
     ("References between stacks", "update-consumers retire-exports no-cfn-fallback"),
     ("Failures", "no-rollback rollback rollback-trigger-alarm-arns monitoring-time-minutes"),
@@ -39,7 +42,7 @@ const OPTIONS_BY_HEADING: [(&str, SpacedNames); 7] = [
 ];
 const COMMANDS_WITH_OPTION_HEADINGS: SpacedNames = "deploy watch plan rollback destroy import";
 /// The options under a heading that `-h` shows. It always shows the options that have no heading.
-const EVERYDAY_OPTIONS: SpacedNames = "context all exclusively parameter yes refuse-data-loss allow-data-loss plan dry-run moves prune \
+const EVERYDAY_OPTIONS: SpacedNames = "context all exclusively parameter yes allow-data-loss plan dry-run moves prune \
     retain no-rollback wait-in-line profile json verbose";
 
 /// Pairs of commands and the options that are hidden for them, because they exist only for compatibility or have no effect there.

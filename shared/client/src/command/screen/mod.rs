@@ -13,3 +13,4 @@ pub(super) mod leave;
 pub(super) mod print;
 pub(super) mod show;
 pub(super) mod terminal;
+pub(super) mod typed_command;

@@ -12,7 +12,7 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::stack_policy;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{PhysicalId, ResourceType};
-use crate::resource_types::{SecondCreate, facts, second_create};
+use crate::resource_types::{facts, is_second_create_harmless};
 use crate::schema::is_custom;
 use crate::template::cloudformation_only::WAIT_CONDITION;
 use crate::template::for_cloudformation::texts;
@@ -79,8 +79,7 @@ impl AdoptedStack {
         if !is_custom(type_name) {
             return false;
         }
-        let second_create_may_harm = second_create(type_name, properties) != SecondCreate::Harmless;
-        second_create_may_harm || self.name_sources.contains(address)
+        !is_second_create_harmless(type_name, properties) || self.name_sources.contains(address)
     }
 
     /// Returns the values that CloudFormation has read from Parameter Store. The record needs these values, even if the parameters have

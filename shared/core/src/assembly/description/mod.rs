@@ -78,7 +78,6 @@ impl StackDescription {
             account: account.clone(),
             parameters: StackValues::default(),
             publish_only: false,
-            exporters: crate::assembly::stacks::select::Exporters::All,
         };
         Ok(select(request, &BTreeMap::from([(key.clone(), self)]))?.stacks)
     }

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{Claims, Location, StackValues, check_lock_wait, checked_patterns, parse_region};
 use crate::error::{Code, Error, Result};
+use crate::input::commit::Commit;
 use crate::input::execution::{Adoption, DeployRequest, StartDeploy, read};
 use crate::input::expiry::Expiry;
 use crate::input::forms;
@@ -18,15 +19,15 @@ use crate::name::Region;
 /// This type dereferences to [`StartDeploy`], the input as it was written. A field that needs no parsing is declared
 /// only there: `input.options` is `input.given.options`. If both types have a field, the parsed one wins:
 /// `input.region` is a `Region`, and `input.given.region` is the text. The fields that `DeployRequest` has beside its
-/// `StartDeploy`, such as `keep_owners`, are copied here.
+/// `StartDeploy`, such as `stop_to_ask`, are copied here.
 #[derive(Clone, derive_more::Deref)]
 pub struct DeployInput {
     /// The input as it was written.
     #[deref]
     given: StartDeploy,
     pub source: AssemblySource,
-    /// The stacks to deploy: names, display names, artifact ids or globs. An empty list means every stack of
-    /// the account.
+    /// The stacks to deploy: names, display names, artifact ids or globs. An empty list means the stacks
+    /// outside of stages.
     pub stacks: Vec<String>,
     /// The region for stacks that do not name one.
     pub region: Option<Region>,
@@ -38,8 +39,6 @@ pub struct DeployInput {
     /// The logical ids of resources that leave the record but stay in AWS. They are allowed only with `redeploy`.
     pub forget: Vec<String>,
     pub moves: MoveResources,
-    /// Whether the deploy is refused if it would take a stack from the app that owns it.
-    pub keep_owners: bool,
     /// Whether `requireApproval` also refuses every other change that a person at a terminal would have to confirm.
     pub stop_to_ask: bool,
     /// Whether a new resource is imported instead of created if its name is taken, such as a bucket that an earlier
@@ -49,8 +48,6 @@ pub struct DeployInput {
     /// question marks, so an adoption restores them from this list.
     pub texts: Vec<String>,
     pub claims: Claims,
-    /// The warnings about unknown fields.
-    pub warnings: Vec<String>,
 }
 
 /// Where the templates of a deploy come from.
@@ -87,6 +84,13 @@ impl DeployInput {
         Expiry::parse(self.expire_in.as_deref()?).ok()
     }
 
+    /// Returns the commit that the deploy makes live, if the input says enough about it to compare it with others.
+    pub fn commit(&self) -> Option<Commit> {
+        let deploys_app = matches!(self.source, AssemblySource::Upload(_)) && !self.import_only;
+        let checkout = self.git.as_ref()?;
+        (deploys_app && !self.claims.commit.is_empty()).then(|| Commit::new(&self.claims.commit, checkout))
+    }
+
     /// Removes the entries of `stacks` that `is_wanted` rejects, and their parameters. An adoption uses this to skip
     /// the stacks that an earlier run has already adopted.
     pub fn retain_stacks(&mut self, is_wanted: impl Fn(&str) -> bool) {
@@ -97,9 +101,7 @@ impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
-        let (request, warnings) = read::<DeployRequest>(input, form)?;
-        // A `DeployRequest` is the whole input. `StartDeploy` has most fields, and the newer ones are beside it,
-        // because adding them would break the programs that build a `StartDeploy`.
+        let request = read::<DeployRequest>(input, form)?;
         let given = request.start;
         check_options(&given.options)?;
         check_app(&given)?;
@@ -122,13 +124,11 @@ impl DeployInput {
             },
             forget: given.forget.clone(),
             moves: given.move_resources.clone().unwrap_or_default(),
-            keep_owners: request.keep_owners,
             stop_to_ask: request.stop_to_ask,
             import_existing_resources: request.import_existing_resources,
             texts: request.texts,
             claims: Claims::from_input(input),
             given,
-            warnings,
         };
         checked_input.check_fields_fit_source()?;
         Ok(checked_input)
@@ -142,7 +142,11 @@ impl DeployInput {
                 .hint("add `\"redeploy\": true`, and leave out `assembly`"));
         }
 
-        if let AssemblySource::Upload(_) = self.source {
+        let is_upload = matches!(self.source, AssemblySource::Upload(_));
+        if self.import_only && (!is_upload || self.resources_to_import == StackValues::default()) {
+            return refuse_deploy("`importOnly` without `assembly` and resources in `adopt`", "add them");
+        }
+        if is_upload {
             return Ok(());
         }
 
@@ -250,7 +254,7 @@ mod tests {
 
     #[test]
     fn f5_a_deploy_without_options_has_the_documented_defaults() {
-        let input = DeployInput::parse(&json!({"assembly": "s3://bucket/app.zip", "later": {}})).unwrap();
+        let input = DeployInput::parse(&json!({"assembly": "s3://bucket/app.zip"})).unwrap();
         assert_eq!(
             input.source,
             AssemblySource::Upload(Location::Zip { bucket: "bucket".into(), key: "app.zip".into() })
@@ -273,7 +277,6 @@ mod tests {
                 "wait": "settled", "serviceCalls": false, "lockWaitSeconds": 60, "supersede": true},
         }))
         .unwrap();
-        assert_eq!(input.warnings, [""; 0]);
         let AssemblySource::Upload(assembly) = &input.source else { panic!("an upload") };
         assert_eq!(assembly.to_string(), "s3://bucket/apps/web/");
         assert_eq!(assembly.key_of("manifest.json"), "apps/web/manifest.json");

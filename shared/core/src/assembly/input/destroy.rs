@@ -27,8 +27,6 @@ pub struct DestroyInput {
     pub lock_wait_seconds: u32,
     /// Whether the destroy is only planned.
     pub dry_run: bool,
-    /// The warnings about unknown fields.
-    pub warnings: Vec<String>,
 }
 
 /// What the input of a destroy allows, and on which conditions.
@@ -47,7 +45,7 @@ impl DestroyInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DESTROY;
-        let (given, warnings) = read::<StartDestroy>(input, form)?;
+        let given = read::<StartDestroy>(input, form)?;
         let expected = "a list of at least one stack name";
         let stacks = stack_names(form, given.stacks, expected)?;
         if stacks.is_empty() {
@@ -76,7 +74,6 @@ impl DestroyInput {
             claims: Claims::from_input(input),
             lock_wait_seconds: given.lock_wait_seconds,
             dry_run: given.dry_run,
-            warnings,
         })
     }
 }
@@ -94,8 +91,7 @@ mod tests {
 
     #[test]
     fn f5_a_destroy_has_to_name_its_stacks() {
-        let input =
-            DestroyInput::parse(&json!({"stacks": ["A", "P~C"], "retain": ["Bucket"], "later": 1})).unwrap();
+        let input = DestroyInput::parse(&json!({"stacks": ["A", "P~C"], "retain": ["Bucket"]})).unwrap();
         assert_eq!((input.stacks.len(), input.retain[0].as_str(), input.region), (2, "Bucket", None));
         assert_eq!(input.lock_wait_seconds, 0);
         let patient = DestroyInput::parse(&json!({"stacks": ["A"], "lockWaitSeconds": 86_400})).unwrap();

@@ -4,7 +4,7 @@
 //! never the value.
 //!
 //! Each state machine has a checked type here, with a function such as [`DeployInput::parse`]. That function first
-//! calls `execution::read`, which deserializes the input and warns of unknown fields. It then parses names, regions and
+//! calls `execution::read`, which deserializes the input and refuses unknown fields. It then parses names, regions and
 //! addresses, and refuses fields that contradict each other.
 //!
 //! A `Form`, such as `forms::DEPLOY`, lists the fields of one input, and creates the errors about them.
@@ -31,17 +31,19 @@ pub use self::scrub_and_drift::{DriftInput, ScrubInput};
 pub use self::stack_values::{ALL_STACKS, StackValues};
 use crate::error::Result;
 use crate::input::Form;
-use crate::input::options::LONGEST_WAIT;
+use crate::input::options::{LONGEST_WAIT, is_default};
 use crate::name::{Region, StackName};
 use crate::text::one_line;
 
 /// What the caller says about a run: who has started it, and from which commit. cdkd shows these texts but cannot verify them.
-#[serde_with::apply(String => #[serde(skip_serializing_if = "String::is_empty")])]
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Claims {
     pub started_by: String,
     pub commit: String,
+    /// Whether the app had changes that the commit lacks.
+    pub dirty: bool,
 }
 
 impl Claims {
@@ -50,7 +52,11 @@ impl Claims {
 
     /// Reads the claims from the raw input, because `startedBy` may have any JSON type there.
     pub fn from_input(input: &Value) -> Self {
-        Self { started_by: Self::shortened(&input["startedBy"]), commit: Self::shortened(&input["commit"]) }
+        Self {
+            started_by: Self::shortened(&input["startedBy"]),
+            commit: Self::shortened(&input["commit"]),
+            dirty: input["git"]["dirty"] == true,
+        }
     }
 
     fn shortened(claim: &Value) -> String {
@@ -65,6 +71,9 @@ impl Claims {
                 suffix.push_str(label);
                 suffix.push_str(&one_line(claim));
             }
+        }
+        if self.dirty {
+            suffix.push_str(" with uncommitted changes");
         }
         suffix
     }

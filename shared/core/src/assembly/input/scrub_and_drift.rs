@@ -17,8 +17,6 @@ pub struct ScrubInput {
     pub dry_run: bool,
     /// Whether the run fails if it finds a secret in plain text.
     pub fail: bool,
-    /// The warnings about unknown fields.
-    pub warnings: Vec<String>,
 }
 
 /// The input of `cdkd-drift`.
@@ -31,33 +29,25 @@ pub struct DriftInput {
     pub accept: bool,
     /// Whether the run fails if anything has changed.
     pub fail: bool,
-    /// The warnings about unknown fields.
-    pub warnings: Vec<String>,
 }
 
 impl ScrubInput {
-    /// Parses an execution's input. A schedule passes none of the fields.
+    /// Parses an execution's input. A schedule passes an empty one.
     pub fn parse(input: &Value) -> Result<Self> {
-        let (StartScrub { stacks, region, dry_run, fail, .. }, warnings) = read(input, &forms::SCRUB)?;
+        let StartScrub { stacks, region, dry_run, fail, .. } = read(input, &forms::SCRUB)?;
         Ok(Self {
             selection: parse_deployed_stacks(&forms::SCRUB, stacks, region.as_deref())?,
             dry_run,
             fail,
-            warnings,
         })
     }
 }
 
 impl DriftInput {
-    /// Parses an execution's input. A schedule passes none of the fields.
+    /// Parses an execution's input. A schedule passes an empty one.
     pub fn parse(input: &Value) -> Result<Self> {
-        let (StartDrift { stacks, region, accept, fail, .. }, warnings) = read(input, &forms::DRIFT)?;
-        Ok(Self {
-            selection: parse_deployed_stacks(&forms::DRIFT, stacks, region.as_deref())?,
-            accept,
-            fail,
-            warnings,
-        })
+        let StartDrift { stacks, region, accept, fail, .. } = read(input, &forms::DRIFT)?;
+        Ok(Self { selection: parse_deployed_stacks(&forms::DRIFT, stacks, region.as_deref())?, accept, fail })
     }
 }
 

@@ -9,8 +9,9 @@ use crate::assembly::manifests::manifest::TemplateFacts;
 use crate::assembly::manifests::metadata::{Level, Metadata};
 use crate::assembly::manifests::tree::AssemblyStack;
 use crate::assembly::manifests::{constructs, lookups, validation};
-use crate::assembly::stacks::select::{StackSelector, StackToDeploy, unnamed_stage};
+use crate::assembly::stacks::select::{StackSelector, StackToDeploy};
 use crate::assembly::stacks::selection::{MAX_LISTED, SelectedStack, Selection};
+use crate::assembly::stacks::stages;
 use crate::error::{Code, Error, Result, TemplateLocation};
 
 impl AssemblyReader {
@@ -30,6 +31,7 @@ impl AssemblyReader {
         let mut selection = Selection {
             notices: selector.notices.clone(),
             expected_exports: selector.expected_exports.clone(),
+            stages: stages::in_order_of_app(&selector.assembly),
             ..Selection::default()
         };
 
@@ -138,10 +140,6 @@ impl AssemblyReader {
             constructs,
             do_not_refactor,
             stage: stack.folder.clone(),
-            unnamed_stage: self
-                .selector
-                .as_ref()
-                .and_then(|selector| unnamed_stage(&selector.assembly, &self.request.stacks, stack)),
         })
     }
 }

@@ -67,31 +67,18 @@ impl AssemblyReader {
             None => self.start_selection()?,
         };
 
-        // Each round may add stacks whose exports the selected ones import. The function returns whenever documents
-        // have to be fetched. Once they are supplied, it is called again and starts the round from the top, where each
-        // step skips the documents that are already there.
-        loop {
-            // First, the documents of the stacks that are selected so far.
-            self.request_documents_of_selected(&selector)?;
-            if !self.needed.is_empty() {
-                break;
-            }
-
-            // Then the documents of other stacks, which may have an imported export, or may have made a lookup.
+        // Whenever documents have to be fetched, the function is called again, and each step skips those that are there.
+        self.request_documents_of_selected(&selector)?;
+        if self.needed.is_empty() {
+            // Other stacks may have an imported export, or may have made a lookup.
             let selected: Vec<usize> = selector.selected().collect();
             self.set_links(&mut selector, &selected);
             let candidates = selector.possible_exporters();
             self.request_candidate_templates(&selector, &candidates);
             self.request_traces_of_lookups(&selector);
-            if !self.needed.is_empty() {
-                break;
-            }
-
-            // Last, the exporters are selected. Their own imports need another round.
-            self.set_links(&mut selector, &candidates);
-            let has_added_stacks = selector.include_exporters()?;
-            if !has_added_stacks {
-                break;
+            if self.needed.is_empty() {
+                self.set_links(&mut selector, &candidates);
+                selector.find_expected_exports();
             }
         }
         self.selector = Some(selector);

@@ -33,7 +33,7 @@ fn an_unreadable_template_matters_only_if_its_stack_is_selected() {
         }
     }
     let app = TooLarge(linked_app(&["Web imports:api", "Api exports:api", "Huge"]));
-    assert_eq!(open(&app, request(&["Web"])).unwrap().stacks.len(), 2);
+    assert_eq!(open(&app, request(&["Web"])).unwrap().stacks.len(), 1);
     assert_eq!(open(&app, request(&["Huge"])).unwrap_err().code(), Code::AssemblyTooLarge);
 }
 
@@ -69,7 +69,7 @@ fn e13_templates_of_other_stacks_are_read_only_if_an_import_is_unresolved() {
 }
 
 #[test]
-fn e13_the_exports_and_imports_of_nested_stacks_bring_stacks_into_a_run() {
+fn e13_the_exports_and_imports_of_nested_stacks_are_expected_of_other_stacks() {
     let parent_of =
         |file: &str| json!({"Resources": {"Child": {"Type": NESTED, "Metadata": {"aws:asset:path": file}}}});
     let grandchild = json!({
@@ -83,9 +83,11 @@ fn e13_the_exports_and_imports_of_nested_stacks_bring_stacks_into_a_run() {
         .with("Broken.json", &parent_of("absent.json"))
         .with("Unsafe.json", &parent_of("../outside.json"));
 
-    let selection = open(&app, request(&["Web"])).unwrap();
-    let names: Vec<&str> = selection.stacks.iter().map(|stack| stack.name.as_str()).collect();
-    assert_eq!(names, ["Db", "Api", "Web"]);
+    let expected_of = |stack| {
+        let selection = open(&app, request(&[stack])).unwrap();
+        Vec::from_iter(selection.expected_exports.iter().map(|export| export.producer.stack.to_string()))
+    };
+    assert_eq!(["Web", "Api"].map(expected_of), [["Api"], ["Db"]]);
 }
 
 #[test]
@@ -171,7 +173,7 @@ fn t14_context_missing_in_a_manifest_without_stacks_concerns_every_stack() {
         .with("manifest.json", &outer)
         .with("p/manifest.json", &inner)
         .with("p/t.json", &template());
-    assert_eq!(open(&source, request(&[])).unwrap_err().code(), Code::MissingContext);
+    assert_eq!(open(&source, request(&["**"])).unwrap_err().code(), Code::MissingContext);
     // If a stage lists the missing value too, it concerns this stage only.
     let other = json!({"type": "cdk:cloud-assembly", "properties": {"directoryName": "q"}});
     outer["artifacts"]["Q"] = other;

@@ -5,7 +5,7 @@
 //!
 //! 1. Find the stacks that the request names.
 //! 2. Select the stacks of each account as its run would. That may show producers in further accounts, which are then selected too.
-//! 3. Order the runs so that producers come first.
+//! 3. Order the runs so that producers come first, and so do the accounts of earlier stages.
 //!
 //! Stacks are identified by their indices in [`Assembly::stacks`].
 //!
@@ -16,8 +16,9 @@ mod plan_id;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::{Dependencies, sort_into_levels};
-use super::select::{Request, find_stacks, unambiguous_name, unnamed_stage};
+use super::select::{Request, TOP_LEVEL, find_stacks, unambiguous_name};
 use super::selection::{SelectedStack, Selection};
+use super::stages;
 use crate::assembly::manifests::tree::Assembly;
 use crate::assembly::reader::AssemblyReader;
 use crate::error::{Code, Error, Result};
@@ -44,14 +45,14 @@ pub struct Accounts {
 /// The run that deploys the stacks of one account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountRun {
-    /// Whether the run may deploy more than `stacks`. If not, it is started with `exclusively`.
+    /// Whether the run has to look at the other stacks of the app. If not, it is started with `exclusively`.
     ///
     /// For example, `Api` imports an export of `Data`, which is not selected. Only the run can see whether that export
-    /// exists. If it does not, the run has to add `Data`. Without such an import, this is false.
+    /// exists, and else tell the user to name `Data`. Without such an import, this is false.
     ///
     /// It is also false for a run in another account if some stack of the app names no account. That stack belongs to
-    /// the caller's account, but the run would take it for its own, and might add it.
-    pub adds_exporters: bool,
+    /// the caller's account, but the run would take it for its own.
+    pub checks_exporters: bool,
     pub account: Account,
     pub stacks: Vec<AccountStack>,
     /// The accounts whose runs have to succeed before this run starts. That includes indirect needs: if this account
@@ -67,9 +68,6 @@ pub struct AccountStack {
     pub id: String,
     /// Whether the request names the stack. If not, the stack is deployed because another stack needs it.
     pub is_named: bool,
-    /// The stage of the stack, if the request names no stack in that stage. The plan points that out, because the CDK
-    /// CLI would not deploy such a stack.
-    pub unnamed_stage: Option<String>,
     /// The name with which the input of the run selects only this stack.
     pub name_in_input: String,
 }
@@ -86,6 +84,14 @@ struct Splitter<'a> {
     request: &'a Request,
     /// The account of each stack, by its index.
     account_by_stack: Vec<Account>,
+    stage_order: StageOrder,
+}
+
+/// Whether the accounts of a stage wait for those of the stage before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StageOrder {
+    OneAfterTheOther,
+    Parallel,
 }
 
 /// The stacks that a request names.
@@ -95,7 +101,7 @@ struct NamedStacks {
     has_name_of_other_account: bool,
 }
 
-/// Splits a request into one run for each account. An empty list of stacks, `*` and `**` each mean all stacks of the
+/// Splits a request into one run for each account. An empty list of stacks, `*` and `**` mean only stacks of the
 /// caller's account. `read_document` returns a file of the assembly.
 ///
 /// Returns `None` if a single run in the caller's account is enough. It also returns `None` if a name matches no stack,
@@ -103,6 +109,7 @@ struct NamedStacks {
 pub fn split(
     assembly: &Assembly,
     request: &Request,
+    stage_order: StageOrder,
     read_document: &dyn Fn(&str) -> Option<Vec<u8>>,
 ) -> Option<Accounts> {
     let home = &request.account;
@@ -117,7 +124,7 @@ pub fn split(
     if account_by_stack.iter().all(|account| account == home) {
         return None;
     }
-    Splitter { assembly, request, account_by_stack }.select_in_each_account(read_document)
+    Splitter { assembly, request, account_by_stack, stage_order }.select_in_each_account(read_document)
 }
 
 impl Splitter<'_> {
@@ -127,17 +134,13 @@ impl Splitter<'_> {
 
     /// Returns the stacks that the request names, or `None` if a name matches no stack.
     fn named_stacks(&self) -> Option<NamedStacks> {
-        let home_stacks = (0..self.account_by_stack.len()).filter(|index| self.is_in_home_account(*index));
         let mut named = NamedStacks { indices: BTreeSet::new(), has_name_of_other_account: false };
-        if self.request.stacks.is_empty() {
-            named.indices.extend(home_stacks.clone());
-        }
-
-        for pattern in &self.request.stacks {
+        for pattern in self.request.patterns() {
             let matching_stacks = find_stacks(self.assembly, pattern);
-            let means_all_home_stacks = ["*", "**"].contains(&pattern.as_str());
-            if means_all_home_stacks {
-                named.indices.extend(home_stacks.clone());
+            if [TOP_LEVEL, "**"].contains(&pattern) {
+                named
+                    .indices
+                    .extend(matching_stacks.into_iter().filter(|index| self.is_in_home_account(*index)));
             } else if matching_stacks.is_empty() {
                 return None;
             } else {
@@ -221,18 +224,38 @@ impl Splitter<'_> {
             self.assembly.stacks.iter().all(|stack| stack.artifact.environment.account.is_some());
 
         let mut runs = Vec::new();
-        for (account, selection) in selections {
-            let selection = selection?;
+        let mut accounts_by_stage: BTreeMap<&str, BTreeSet<&Account>> = BTreeMap::new();
+        let mut needs_of_stages = BTreeSet::new();
+        let selections = selections.into_iter().map(|(account, selection)| Ok((account, selection?)));
+        let selections = selections.collect::<Result<Vec<_>>>()?;
+        for &(account, ref selection) in &selections {
+            for stack in &selection.stacks {
+                accounts_by_stage.entry(&stack.stage).or_default().insert(account);
+                let producers =
+                    stack.producers_in_other_accounts.iter().map(|&index| &self.assembly.stacks[index]);
+                needs_of_stages
+                    .extend(producers.map(|producer| (stack.stage.as_str(), producer.folder.as_str())));
+            }
 
-            let may_add_exporters = all_have_accounts || *account == self.request.account;
+            let may_check_exporters = all_have_accounts || *account == self.request.account;
             runs.push(AccountRun {
-                adds_exporters: may_add_exporters && !selection.expected_exports.is_empty(),
+                checks_exporters: may_check_exporters && !selection.expected_exports.is_empty(),
                 account: account.clone(),
                 stacks: selection.stacks.iter().filter_map(|stack| self.describe(stack, named)).collect(),
-                needs: self.accounts_needed_by(account, &selection, wanted),
+                needs: self.accounts_needed_by(account, selection, wanted),
             });
         }
-        sort_producers_first(&runs)
+        let runs = sort_producers_first(&runs)?;
+        if self.stage_order == StageOrder::Parallel {
+            return Ok(runs);
+        }
+
+        let app_order = stages::in_order_of_app(self.assembly);
+        let deployed_stages =
+            app_order.iter().map(String::as_str).filter(|stage| accounts_by_stage.contains_key(stage));
+        let stages = stages::after_producers(deployed_stages.collect(), &needs_of_stages);
+        let accounts_of_stages: Vec<_> = stages.iter().map(|stage| &accounts_by_stage[stage]).collect();
+        after_earlier_stages(runs, &accounts_of_stages)
     }
 
     /// Returns the other accounts that deploy a producer of the stacks in `selection`. A producer that is not `wanted`
@@ -266,7 +289,6 @@ impl Splitter<'_> {
             id: stack.id.clone(),
             is_named: named.contains(&index),
             name_in_input: unambiguous_name(self.assembly, assembly_stack),
-            unnamed_stage: unnamed_stage(self.assembly, &self.request.stacks, assembly_stack),
         })
     }
 }
@@ -274,6 +296,24 @@ impl Splitter<'_> {
 /// Returns the stacks of other accounts on which the selected stacks depend.
 fn producers_in_other_accounts(selection: &Selection) -> impl Iterator<Item = usize> {
     selection.stacks.iter().flat_map(|stack| &stack.producers_in_other_accounts).copied()
+}
+
+/// Lets the accounts of each stage wait for those of the stage before it.
+fn after_earlier_stages(
+    mut runs: Vec<AccountRun>,
+    accounts_of_stages: &[&BTreeSet<&Account>],
+) -> Result<Vec<AccountRun>> {
+    for [earlier, later] in accounts_of_stages.array_windows() {
+        for run in runs.iter_mut().filter(|run| later.contains(&run.account)) {
+            run.needs.extend(earlier.iter().filter(|account| ***account != run.account).copied().cloned());
+        }
+    }
+    sort_producers_first(&runs).map_err(|_| {
+        let message = "these stages cannot go one after the other, because each account is deployed in one run, and \
+                       one of them would have to come both before and after another";
+        Error::new(Code::CircularDependency, message)
+            .hint("deploy each stage with a command of its own; or add `--concurrency` to deploy them in parallel")
+    })
 }
 
 /// Sorts the runs so that producers come first, and adds the indirect needs of each run to its `needs`.

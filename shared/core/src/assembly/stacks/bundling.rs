@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::select::{Request, find_stacks, unambiguous_name};
+use super::select::{Request, TOP_LEVEL, find_stacks, unambiguous_name};
 use crate::assembly::archive::path::resolve;
 use crate::assembly::manifests::tree::{Assembly, AssemblyStack};
 use crate::assembly::reader::AssemblyReader;
@@ -62,29 +62,20 @@ pub fn stacks_to_deploy(
     chosen
 }
 
-/// Returns the stacks that a request names. An empty list, `*` and `**` each mean all stacks of the request's account.
+/// Returns the stacks that a request names. `*` and `**` mean only stacks of the request's account.
 fn named_stacks(assembly: &Assembly, request: &Request) -> BTreeSet<usize> {
     let mut stacks = BTreeSet::new();
-    let mut wants_all = request.stacks.is_empty();
-    for pattern in &request.stacks {
-        if ["*", "**"].contains(&pattern.as_str()) {
-            wants_all = true;
-        } else {
-            stacks.extend(find_stacks(assembly, pattern));
-        }
-    }
-
-    if wants_all {
-        for (index, stack) in assembly.stacks.iter().enumerate() {
-            if account_of(stack, request) == request.account {
-                stacks.insert(index);
-            }
-        }
+    for pattern in request.patterns() {
+        let takes_any_account = ![TOP_LEVEL, "**"].contains(&pattern);
+        let is_meant = |index: &usize| {
+            takes_any_account || account_of(&assembly.stacks[*index], request) == request.account
+        };
+        stacks.extend(find_stacks(assembly, pattern).into_iter().filter(is_meant));
     }
     stacks
 }
 
-/// Adds the producers that only the templates show, such as a stack whose export a chosen stack imports by name.
+/// Adds the producers that only the templates show, such as a stack of another account whose output a chosen stack reads.
 ///
 /// To find them, it runs the selection of a deploy for the `chosen` stacks of each account. It adds all stacks that
 /// this selects, and their producers in other accounts.
@@ -314,8 +305,9 @@ mod tests {
     fn the_stacks_on_which_the_named_ones_depend_are_chosen_too() {
         let app = linked_app(&["Web imports:api", "Api exports:api needs:Base", "Base", "Other needs:Web"]);
         let table: &[(&[&str], bool, &[usize])] = &[
-            (&["Web"], false, &[0, 1, 2]),
-            (&["Web"], true, &[0]),
+            (&["Web"], false, &[0]),
+            (&["Api"], false, &[1, 2]),
+            (&["Api"], true, &[1]),
             (&["B*", "None"], false, &[2]),
             (&[], true, &[0, 1, 2, 3]),
         ];

@@ -15,6 +15,10 @@ pub fn glob_matches(pattern: &str, text: &str) -> bool {
     matched[text.len()]
 }
 
+pub fn is_glob(word: &str) -> bool {
+    word.contains(['*', '?'])
+}
+
 #[derive(Clone, Copy)]
 enum Token {
     Literal(char),

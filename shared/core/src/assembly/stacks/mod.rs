@@ -8,3 +8,4 @@ pub mod glob;
 mod order;
 pub mod select;
 pub mod selection;
+pub mod stages;

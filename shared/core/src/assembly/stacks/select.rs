@@ -5,7 +5,7 @@
 //! 1. `start` selects the requested stacks, and those on which the manifests make them depend.
 //! 2. The reader parses the templates of the selected stacks and of the `possible_exporters`. It passes the *links* of
 //!    each, such as its imports and exports, to `set_links`.
-//! 3. `include_exporters` adds stacks whose exports are imported by name. Steps 2 and 3 repeat until it adds none.
+//! 3. `find_expected_exports` notes the exports that the selected stacks import by name from the others.
 //! 4. `finish` sorts the stacks.
 //!
 //! Stacks are identified by their indices in [`Assembly::stacks`].
@@ -14,7 +14,7 @@
 //!
 //! - `names` finds stacks by a name or a glob.
 //! - `requested` selects the stacks that the input asks for.
-//! - `exporters` adds the stacks whose exports are imported by name.
+//! - `exporters` finds the unselected stacks whose exports are imported by name.
 //! - `dependencies` finds what has to be deployed before a stack.
 
 mod dependencies;
@@ -24,7 +24,7 @@ mod requested;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::requested::{every_stack, requested_stacks};
+use self::requested::{requested_stacks, stacks_outside_of_stages};
 use super::order::sort_into_levels;
 use crate::assembly::input::StackValues;
 use crate::assembly::manifests::tree::{Assembly, AssemblyStack};
@@ -32,14 +32,14 @@ use crate::error::{Code, Error, Result};
 use crate::name::{Account, ExportName, RecordKey, Region, StackName};
 use crate::template::Links;
 
-pub(crate) use names::unnamed_stage;
-pub use names::{find_stacks, stack_not_found_error, unambiguous_name};
+pub use exporters::{STACKS_TO_NAME, missing_exports_error};
+pub use names::{TOP_LEVEL, find_stacks, stack_not_found_error, unambiguous_name};
 
 /// What the input of a run says about the selection of stacks.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The requested stacks: names, display names, artifact ids or globs (see [`glob_matches`](super::glob::glob_matches)). An empty
-    /// list means every stack of the account.
+    /// list means the stacks outside of stages.
     pub stacks: Vec<String>,
     /// Whether to leave out the stacks on which the requested ones depend.
     pub exclusively: bool,
@@ -51,34 +51,15 @@ pub struct Request {
     pub parameters: StackValues,
     /// Whether the run only publishes assets. Then the files that templates include are not read.
     pub publish_only: bool,
-    pub exporters: Exporters,
 }
 
-/// Which stacks are selected only because a selected stack imports one of their exports by its name (requirement E13).
-///
-/// For example, `Api` imports `TableName`, which `Data` exports, and no manifest declares that dependency. A deploy of
-/// `Api` adds `Data` only if the export does not exist yet.
-///
-/// The core cannot look that up in AWS, so `read-assembly` selects twice. The first selection adds no exporter, and
-/// lists `TableName` in `expected_exports`. If that export turns out to be missing, the second selection gets it in
-/// `OfMissing`.
-#[derive(Clone, Debug)]
-pub enum Exporters {
-    /// All stacks that have an imported export.
-    All,
-    /// Only the stacks that have one of these exports, which are known not to be deployed yet.
-    OfMissing(BTreeSet<AppExport>),
-}
-
-impl Exporters {
-    /// No stack is selected for its exports, as in the CDK CLI.
-    pub const NONE: Self = Self::OfMissing(BTreeSet::new());
-
-    /// Whether the stack that has this export is to be selected.
-    fn selects_producer_of(&self, export: &AppExport) -> bool {
-        match self {
-            Self::All => true,
-            Self::OfMissing(missing) => missing.contains(export),
+impl Request {
+    /// Returns `stacks`, or the pattern that an empty list stands for.
+    pub fn patterns(&self) -> Vec<&str> {
+        if self.stacks.is_empty() {
+            vec![TOP_LEVEL]
+        } else {
+            self.stacks.iter().map(String::as_str).collect()
         }
     }
 }
@@ -110,15 +91,14 @@ pub(crate) struct StackToDeploy {
     pub exports: BTreeSet<ExportName>,
 }
 
-/// Selects the stacks of a run. First it follows the dependencies that the manifests declare. Then it adds the stacks
-/// whose exports the selected templates import.
+/// Selects the stacks of a run. As the CDK CLI, it follows only the dependencies that the manifests declare.
 #[derive(Clone, Debug)]
 pub(crate) struct StackSelector {
     pub assembly: Assembly,
     request: Request,
     /// The stacks that the input names, as indices in [`Assembly::stacks`].
     requested: BTreeSet<usize>,
-    /// The requested stacks, the exporters that have been added, and the stacks on which these depend.
+    /// The requested stacks, and the stacks on which these depend.
     selected: BTreeSet<usize>,
     /// The imports, exports and output reads of every stack whose template has been read.
     links: BTreeMap<usize, Links>,
@@ -131,11 +111,11 @@ impl StackSelector {
     /// Selects the requested stacks, and those on which they depend according to the manifests.
     ///
     /// Fails with `StackNotFound`, with `WrongAccount` if a name matches only stacks of other accounts, and
-    /// as [`include_exporters`](Self::include_exporters).
+    /// with `AmbiguousStack` if two selected stacks have the same name and region.
     pub fn start(assembly: Assembly, request: Request) -> Result<Self> {
         let mut notices = Vec::new();
         let requested = if request.stacks.is_empty() {
-            every_stack(&assembly, &request, &mut notices)?
+            stacks_outside_of_stages(&assembly, &request, &mut notices)?
         } else {
             requested_stacks(&assembly, &request, &mut notices)?
         };

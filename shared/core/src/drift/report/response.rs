@@ -5,11 +5,9 @@ use serde_json::{Value, json};
 
 use super::{MAX_LISTED_STACKS, Report};
 use crate::error::{Code, Error, Result};
-use crate::input::with_warnings;
 use crate::next_command::NextCommand;
-use crate::references::abridged;
 use crate::run::documents::first_items;
-use crate::text::several;
+use crate::text::{abridged, several};
 
 impl Report {
     /// Returns the response of the execution. `report_key` and `text_key` are the keys of the documents in the runs
@@ -40,14 +38,17 @@ impl Report {
         }
 
         let outcome = if drifted_stacks.is_empty() { "same" } else { "changed" };
-        let response = json!({
+        let mut response = json!({
             "outcome": outcome,
             "counts": self.counts(),
             "stacks": listed_stacks,
             "report": report_key,
             "text": text_key,
         });
-        with_warnings(response, &first_items(&self.warnings))
+        if !self.warnings.is_empty() {
+            response["warnings"] = json!(first_items(&self.warnings));
+        }
+        response
     }
 
     /// Fails with the first reason for which the execution has to fail.

@@ -5,10 +5,9 @@ use serde_json::Value;
 use super::{ChangedResource, CheckedStack, MAX_LISTED_STACKS, Report};
 use crate::drift::not_compared::summary;
 use crate::drift::rotation::references_in;
-use crate::references::abridged;
 use crate::stack_plan::live::compare::Difference;
 use crate::stack_plan::live::shown::HIDDEN;
-use crate::text::{one_line, several};
+use crate::text::{abridged, one_line, several};
 use crate::value::MASK;
 
 /// How many resources and properties the text lists as not compared.

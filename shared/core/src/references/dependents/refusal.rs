@@ -4,8 +4,8 @@ use super::{DependentStack, Dependents, How};
 use crate::address::StackPath;
 use crate::error::Result;
 use crate::name::RecordKey;
-use crate::references::abridged;
 use crate::references::scan::{self, Consumer, Scan};
+use crate::text::abridged;
 
 impl Dependents {
     /// Refuses to remove the resources if any stack holds one.

@@ -9,8 +9,8 @@ use super::DroppedExports;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::next_command::NextCommand;
-use crate::references::abridged;
 use crate::references::extract::RecordReferences;
+use crate::text::abridged;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct TakenName<'r> {

@@ -16,11 +16,12 @@ pub use reads::{ForeignRead, ForeignStack};
 pub use secrets::may_have_secret;
 
 use super::proxy::{ABOUT_PROXY, HOW_TO_END};
-use super::{abridged, quoted};
+use super::quoted;
 use crate::assembly::description::StackDescription;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::next_command::NextCommand;
+use crate::text::abridged;
 
 /// How many readers or reasons a message names.
 const MAX_LISTED: usize = 5;

@@ -17,13 +17,14 @@ use serde_json::{Value, json};
 
 pub use self::plan::{ProxyPlan, REQUEST, settings};
 use super::extract::digest;
+use super::quoted;
 use super::scan::{self, Scan};
 use super::unadopted::is_unadopted;
-use super::{abridged, quoted};
 use crate::error::Result;
 use crate::name::{ExportName, RecordKey};
 use crate::next_command::NextCommand;
 use crate::state::Record;
+use crate::text::abridged;
 
 mod plan;
 mod publishing;

@@ -4,8 +4,8 @@
 use super::FoundValue;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
-use crate::references::abridged;
 use crate::state::Record;
+use crate::text::abridged;
 
 /// Finds an output that the stack `reader` reads with `Fn::GetStackOutput` in its own account. Returns
 /// `Ok(None)` if the source has no record. CloudFormation may have the output then.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::error::{Code, Error};
 use crate::release::{Deployed, HandBack, RecreatedResource};
-use crate::resource_types::{SecondCreate, second_create};
+use crate::resource_types::is_second_create_harmless;
 use crate::secrets::placeholders::lift;
 use crate::state::{Record, ResourceState};
 use crate::template::analysis::drawn_names::{self, DrawnName, ForeignRead, Source};
@@ -22,7 +22,7 @@ pub const ACCEPTED_BY: &str = "acceptedBy";
 /// Returns the errors for the custom resources that must not be created a second time. CloudFormation cannot import a
 /// custom resource, so a release creates it again. That is refused in two cases:
 ///
-/// - The handler is known to do harm in a second create.
+/// - It is not known that a second create is harmless.
 /// - The resource has a *drawn name*: a value that the handler may generate differently the second time, and that
 ///   [names another resource or is a secret](drawn_names). For example, a bucket is named after a random suffix that
 ///   the handler returns, and a new suffix would replace the bucket.
@@ -84,7 +84,7 @@ fn refusals_of_second_create(
     let accept_hint = format!("add `{flag}` to accept that the custom resource is created again");
 
     let mut errors = Vec::new();
-    if second_create(state.type_name(), state.properties()) == SecondCreate::Harmful {
+    if !is_second_create_harmless(state.type_name(), state.properties()) {
         let message = format!(
             "CloudFormation cannot import custom resources, and would create `{}` ({}) a second time, which \
              may fail, or overwrite or delete data",

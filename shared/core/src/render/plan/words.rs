@@ -6,7 +6,7 @@
 use indexmap::{IndexMap, IndexSet};
 
 use crate::preview::{has_unknown, unknowns};
-use crate::resource_types::holds_data;
+use crate::resource_types::{companion, holds_data};
 use crate::schema::{self, PropertyPath, is_custom};
 use crate::stack_plan::Operation;
 use crate::stack_plan::view::differences::Difference;
@@ -77,9 +77,11 @@ fn data_loss_warning(resource: &ResourceView) -> &'static str {
         "the app gets an empty one; the old one stays in AWS with its data"
     } else if matches!(resource.policy, Some(DeletionPolicy::Snapshot)) {
         "its data is left only in a snapshot"
-    } else if is_custom(&resource.type_name) {
+    } else if companion(&resource.type_name).is_some() {
         // For example, the delete of the `autoDeleteObjects` companion empties its bucket.
         "this custom resource deletes the data of another resource"
+    } else if is_custom(&resource.type_name) {
+        "its handler may delete data"
     } else {
         "its data is lost"
     }

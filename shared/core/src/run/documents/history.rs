@@ -12,6 +12,7 @@ use crate::address::ResourceAddress;
 use crate::assembly::input::Claims;
 use crate::digest::Digest;
 use crate::format::Format;
+use crate::input::commit::Commit;
 use crate::input::options::is_default;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
@@ -87,6 +88,9 @@ pub struct StoredEntry {
     /// The expiry of a stack that leaves the app, in milliseconds since 1970.
     #[serde(default, rename = "expiresAt", skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<i64>,
+    /// The commit that was live before the run. A rollback of the run makes it live again.
+    #[serde(default, rename = "foundCommit", skip_serializing_if = "Option::is_none")]
+    pub found_commit: Option<Commit>,
 }
 
 impl Format for StoredEntry {

@@ -169,6 +169,8 @@ pub struct RunResult {
     pub shown: Option<Vec<crate::stack_plan::view::StackView>>,
     /// Only in a dry run: the plans themselves.
     pub plans: Option<Vec<PlanDocument>>,
+    /// Only in the dry run of a deploy that would be refused: all refusals, with their details.
+    pub refusals: Option<Vec<Cause>>,
     /// Only in the dry run of a destroy: what a real one would do.
     pub destroy: Option<DestroyOutlook>,
     /// Only failed runs have one.

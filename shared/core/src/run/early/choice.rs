@@ -43,11 +43,16 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
     }
 
     let changing_deployments = changing_deployments(plan, prepared);
+    // A stage creates nothing while an earlier one may still fail.
+    let has_changes =
+        |stage: &Vec<RecordKey>| stage.iter().any(|key| changing_deployments.contains_key(&id_in_run(key)));
+    let from_first_change = plan.config.stacks_by_stage().into_iter().skip_while(|stage| !has_changes(stage));
+    let of_later_stages: BTreeSet<RecordKey> = from_first_change.skip(1).flatten().collect();
 
     // Producers come before their consumers, so each stack can inherit the upstream stacks and barriers of its
     // producers.
     let mut upstreams: BTreeMap<String, Upstream> = BTreeMap::new();
-    for stack in plan.config.levels.iter().flatten() {
+    for stack in plan.config.levels.iter().flatten().filter(|stack| !of_later_stages.contains(&stack.key())) {
         let stack_id = id_in_run(&stack.key());
 
         let changing_producers = changing_producers(stack, &changing_deployments);

@@ -5,6 +5,7 @@
 //! checks a plan against them. Start with [`Guards`].
 
 pub mod alarms;
+pub mod consent;
 pub mod plan_outline;
 pub mod rules;
 pub mod saved_plan;
@@ -12,6 +13,7 @@ pub mod saved_plan;
 use std::collections::BTreeMap;
 
 use crate::assembly::input::{DeployInput, DestroyConditions};
+use crate::assembly::stacks::glob::is_glob;
 use crate::input::options::{Approval, OnDataLoss};
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
@@ -32,14 +34,16 @@ pub struct Guards {
     pub rules: Rules,
     /// The alarms that the run watches.
     pub triggers: Option<RollbackTriggers>,
+    /// Whether the run may replace a newer commit with an older one.
+    pub allows_older_commit: bool,
 }
 
 /// What the input says about the loss of data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataGuard {
-    /// Whether a plan that loses data is refused. Naming any resource in `allowed` also turns this on.
-    pub refuses_loss: bool,
-    /// The names of the resources whose data may be lost anyway.
+    /// Whether only `allowed` can give data up. Otherwise a prompt, an expiry or a destroy does too, and logs may go.
+    pub is_strict: bool,
+    /// The names and patterns of the resources whose data may be lost.
     pub allowed: Vec<String>,
 }
 
@@ -56,11 +60,12 @@ impl Guards {
     /// Returns the guards that the options of a deploy ask for. It leaves `approved`, `rules` and `triggers` empty.
     pub fn from_input(input: &DeployInput) -> Self {
         let allowed = input.allow_data_loss.clone();
-        let refuses_loss = input.options.on_data_loss == OnDataLoss::Refuse || !allowed.is_empty();
+        let is_strict = input.options.on_data_loss == OnDataLoss::Refuse;
         Self {
             approval: input.options.require_approval,
             stops_to_ask: input.stop_to_ask,
-            data: DataGuard { refuses_loss, allowed },
+            data: DataGuard { is_strict, allowed },
+            allows_older_commit: input.allow_older_commit,
             ..Self::default()
         }
     }
@@ -69,7 +74,7 @@ impl Guards {
     pub fn for_destroy(conditions: &DestroyConditions, rules: &Rules) -> Self {
         let allowed = conditions.allow_data_loss.clone();
         Self {
-            data: DataGuard { refuses_loss: !allowed.is_empty(), allowed },
+            data: DataGuard { is_strict: !allowed.is_empty(), allowed },
             approved: conditions.plan_id.clone().map(ApprovedPlan::Destroy),
             rules: rules.clone(),
             ..Self::default()
@@ -77,8 +82,20 @@ impl Guards {
     }
 
     /// Whether the stack may lose data only in the resources that `--allow-data-loss` names.
-    pub(crate) fn guards_data(&self, key: &RecordKey) -> bool {
-        self.data.refuses_loss || self.rules.guards_data(key)
+    pub(crate) fn is_strict_about_data(&self, key: &RecordKey) -> bool {
+        self.data.is_strict || self.rules.guards_data(key)
+    }
+
+    /// Returns the patterns of `--allow-data-loss` that count in a stack. The rule `NamedDataLossStacks` takes none.
+    pub(crate) fn patterns_of_losses(&self, key: &RecordKey) -> impl Iterator<Item = &str> {
+        let takes_patterns = !self.rules.guards_data(key);
+        self.data.allowed.iter().map(String::as_str).filter(move |name| takes_patterns && is_glob(name))
+    }
+
+    /// Whether a guard has to see the plan of the whole run, even if that has one stack. Such a stack can check the
+    /// others, such as the protection of data, in its own turn.
+    pub(crate) fn need_preparing(&self) -> bool {
+        self.need_views() || self.stops_to_ask || self.approved.is_some()
     }
 
     pub(crate) fn needs_saved_plan(&self, key: &RecordKey) -> bool {

@@ -13,12 +13,11 @@ use crate::assembly::input::Claims;
 use crate::assembly::stacks::glob::glob_matches;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
-use crate::references::abridged;
 use crate::run::guards::saved_plan::id_of;
 use crate::run::{Action, Run};
 use crate::stack_plan::Plan;
 use crate::stack_plan::view::StackView;
-use crate::text::one_line;
+use crate::text::{abridged, one_line};
 
 /// The version of the document that the review function gets.
 const FORMAT_VERSION: u64 = 1;
@@ -60,7 +59,7 @@ impl Rules {
     }
 
     /// Whether the stack may lose data only in the resources that `--allow-data-loss` names. This asks only the rules;
-    /// `Guards::guards_data` also considers the input of the run.
+    /// `Guards::is_strict_about_data` also considers the input of the run.
     pub fn guards_data(&self, key: &RecordKey) -> bool {
         matches_any(&self.named_losses, key)
     }

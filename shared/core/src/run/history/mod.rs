@@ -107,6 +107,7 @@ impl StoredEntry {
             is_rolled_back: false,
             rollback_triggers: leaving_deploy.rollback_triggers,
             expires_at: leaving_deploy.expires_at,
+            found_commit: record.deploy().and_then(|deploy| deploy.commit),
         };
 
         // The retry of a failed prune is stored as `Follow` too, so that it does not count as a deploy either.

@@ -10,11 +10,11 @@ use crate::assembly::SelectedStack;
 use crate::error::{Code, Error};
 use crate::name::StackName;
 use crate::next_command::NextCommand;
-use crate::references::abridged;
 use crate::resource_types::snapshot;
 use crate::run::StackReason;
 use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
+use crate::text::abridged;
 
 /// How many resources a refusal names.
 const MAX_LISTED: usize = 10;

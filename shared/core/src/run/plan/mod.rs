@@ -30,18 +30,21 @@ pub use self::certainty::Certainty;
 pub use self::destroy::{FoundStack, termination_protection_error};
 pub use self::feedback::PlanFeedback;
 pub use self::held_by_leftovers::mark_held_by_leftovers;
-pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
+pub use self::names::{
+    Paths, leftovers_that_need_consent, mark_allowed_leftovers, mark_recreated, resources_given_up,
+};
 pub use self::planner::RunPlanner;
 pub use self::prepared_stack::PreparedStack;
 pub use self::refusals::bound::{Bound, ReviewedPermissions};
+pub use self::refusals::commits::CommitNotes;
 pub use self::refusals::consumers::{check_destroy, exports_to_hold};
 pub use self::refusals::dependents::Users;
 pub use self::refusals::external_state::RequiredReads;
 pub use self::refusals::external_state::{ExternalState, Prediction, Timing, UpdateReads};
-pub use self::refusals::judge::{Refusal, Verdict, judge, judge_owners};
+pub use self::refusals::judge::{Refusal, Verdict, judge};
 pub use self::refusals::owners::{DoomedResource, SharedWithCloudFormation};
 pub use self::refusals::readers::{warning_of_destroy, warning_of_proxy_readers};
-pub(crate) use self::refusals::successors::FormerProducers;
+pub use self::refusals::successors::FormerProducers;
 pub use self::view::dry_run::Objections;
 use crate::address::StackPath;
 use crate::name::{Account, RecordKey};
@@ -133,7 +136,7 @@ impl<'c> RunPlan<'c> {
 
         // This marks the step of a data store that stays in AWS unused, while the app gets a new, empty one.
         plan.mark_empty_successors(former_producers);
-        // If only AWS knows whether an update needs a replacement, this makes the update fail instead of losing data.
+        // If it is uncertain whether an update needs a replacement, this makes the update fail instead of losing data.
         plan.forbid_uncertain_replacements();
         plan
     }

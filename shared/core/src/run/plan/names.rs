@@ -4,16 +4,18 @@
 //! Before the stacks are planned, the functions here find the resources that are meant, and mark them in their
 //! stacks.
 //!
-//! A name may match no resource, or several. `mark_recreated` then refuses the run, `mark_allowed_leftovers` allows
-//! nothing, and `qualified_names` leaves the name as it is.
+//! A name may match no resource, or several. `mark_recreated` then refuses the run, and the other functions allow nothing.
+//! `--allow-data-loss` also takes patterns, such as `Dev/**`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::address::ResourceAddress;
+use crate::assembly::stacks::glob::glob_matches;
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{RecordKey, ResourceType};
 use crate::provider::{self, Subject};
-use crate::resource_types::facts;
+use crate::resource_types::{LOG_GROUP, facts};
+use crate::run::guards::Guards;
 use crate::run::stack::UnplannedStack;
 use crate::stack_plan::is_wanted_in;
 use crate::stack_plan::removal::leftovers::needs_consent;
@@ -37,18 +39,44 @@ impl Names<'_> {
             || self.paths.get(address).is_some_and(|path| path == name)
     }
 
+    /// Whether a pattern of `--allow-data-loss` matches the construct path or the qualified id of a resource. As in
+    /// CDK, `Data/Db/**` also matches `Data/Db` itself.
+    pub fn matches_pattern(&self, address: &ResourceAddress, guards: &Guards) -> bool {
+        guards.patterns_of_losses(self.key).any(|pattern| {
+            let matches_path = |path: &String| {
+                glob_matches(pattern, path) || glob_matches(pattern.trim_end_matches("/**"), path)
+            };
+            self.paths.get(address).is_some_and(matches_path)
+                || glob_matches(pattern, &self.qualified(address))
+        })
+    }
+
     pub(crate) fn qualified(&self, address: &ResourceAddress) -> String {
         format!("{}.{address}", self.key.stack)
     }
 }
 
-/// Returns `names`, with each name that matches exactly one recorded resource replaced by `Stack.LogicalId`. Any other
-/// name stays as it is. The search for moves needs the names of `--allow-data-loss` in this form. `paths` has an
+/// Returns the resources whose data may be lost, each as `Stack.LogicalId`, for the search for moves. `paths` has an
 /// element for each stack.
-pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Paths]) -> Vec<String> {
-    names.iter().map(|name| qualified_name(name, stacks, paths)).collect()
+pub fn resources_given_up(guards: &Guards, stacks: &[UnplannedStack], paths: &[Paths]) -> Vec<String> {
+    let mut given_up: Vec<String> =
+        guards.data.allowed.iter().map(|name| qualified_name(name, stacks, paths)).collect();
+
+    for (stack, paths) in stacks.iter().zip(paths) {
+        let names = Names { key: stack.key(), paths };
+        let is_strict = guards.is_strict_about_data(stack.key());
+        let expires = stack.keeps_expiring();
+        for (address, state) in stack.record.resource_states() {
+            let needs_no_name = !is_strict && (expires || state.type_name() == LOG_GROUP);
+            if needs_no_name || names.matches_pattern(address, guards) {
+                given_up.push(names.qualified(address));
+            }
+        }
+    }
+    given_up
 }
 
+/// Returns `Stack.LogicalId` if a name matches exactly one recorded resource, and otherwise the name.
 fn qualified_name(name: &str, stacks: &[UnplannedStack], paths: &[Paths]) -> String {
     let mut matches: Vec<String> = Vec::new();
     for (stack, paths) in stacks.iter().zip(paths) {
@@ -64,17 +92,17 @@ fn qualified_name(name: &str, stacks: &[UnplannedStack], paths: &[Paths]) -> Str
     }
 }
 
-/// Marks the leftovers (resources that an earlier run failed to delete) whose delete the input allows. `allowed` has
-/// the names of `--allow-data-loss`, and `paths` has an element for each stack.
-pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) {
-    for name in allowed {
+/// Marks the leftovers (resources that an earlier run failed to delete) that `--allow-data-loss` names. A pattern is
+/// not enough, because a repeated delete may hit what was made since. `paths` has an element for each stack.
+pub fn mark_allowed_leftovers(guards: &Guards, stacks: &mut [UnplannedStack], paths: &[Paths]) {
+    for name in &guards.data.allowed {
         let mut matches: BTreeSet<(usize, ResourceAddress)> = BTreeSet::new();
         for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
             let names = Names { key: stack.key(), paths };
             let record = &stack.record;
             // A stack without such a leftover has nothing to allow, and cannot make a name ambiguous. In a stack that
             // has such a leftover, the name is compared with all resources.
-            if !has_leftover_that_needs_consent(record) {
+            if leftovers_that_need_consent(record).next().is_none() {
                 continue;
             }
 
@@ -92,9 +120,9 @@ pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack],
     }
 }
 
-fn has_leftover_that_needs_consent(record: &Record) -> bool {
-    let mut resources = record.resource_states().chain(record.pending_resources());
-    resources.any(|(_, state)| needs_consent(state))
+pub fn leftovers_that_need_consent(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
+    let resources = record.resource_states().chain(record.pending_resources());
+    resources.filter(|(_, state)| needs_consent(state)).map(|(address, _)| address)
 }
 
 /// A resource that is deployed, and that its template still has.

@@ -185,15 +185,20 @@ impl<'c> RunPlanner<'c> {
 }
 
 impl<'c> RunPlan<'c> {
-    /// Returns the plan of a run with a single stack that has skipped the step `prepare`. It has neither moves nor
-    /// guards.
-    pub fn for_single_stack(config: &'c RunConfig, deployment: Deployment) -> Self {
+    /// Returns the plan of a run with a single stack that has skipped the step `prepare`. It has no moves.
+    ///
+    /// # Errors
+    /// Returns `InternalError` if the run is a destroy.
+    pub fn for_single_stack(
+        config: &'c RunConfig,
+        deployment: Deployment,
+        paths: Paths,
+        former_producers: &FormerProducers,
+    ) -> Result<Self> {
         let dropped = deployment.planned.dropped();
-        let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
-        Self {
-            dropped,
-            ..Self::new(config, Guards::default(), vec![stack], Moves::default(), &FormerProducers::new())
-        }
+        let stack = StackPlan { paths, basis: None, work: Work::Deploy(Box::new(deployment)) };
+        let guards = config.deploy()?.guards.clone();
+        Ok(Self { dropped, ..Self::new(config, guards, vec![stack], Moves::default(), former_producers) })
     }
 
     pub fn into_deployments(self) -> impl Iterator<Item = Deployment> {

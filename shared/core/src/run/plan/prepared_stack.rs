@@ -40,7 +40,7 @@ pub struct PreparedStack {
     /// The exports that have left the template but stay for their importers. Each maps to its importing stacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retire: BTreeMap<ExportName, Vec<String>>,
-    /// The most that the stack may do when it is planned again, if a guard limits that.
+    /// The most that the stack may do when it is planned again. A destroy has no bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<Bound>,
     /// The IAM permissions that the approved plan widens, if wider ones need an approval.

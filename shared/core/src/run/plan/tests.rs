@@ -166,7 +166,11 @@ fn codes(verdict: &Verdict) -> Vec<Code> {
 
 fn refusing_loss(allowed: &[&str]) -> Guards {
     let allowed = allowed.iter().map(ToString::to_string).collect();
-    Guards { data: DataGuard { refuses_loss: true, allowed }, ..Guards::default() }
+    Guards { data: DataGuard { is_strict: true, allowed }, ..Guards::default() }
+}
+
+fn giving_up_all() -> Guards {
+    Guards { data: DataGuard { is_strict: false, allowed: vec!["**".to_owned()] }, ..Guards::default() }
 }
 
 fn reviewed() -> Guards {
@@ -348,7 +352,7 @@ fn p34_an_update_is_tried_if_only_aws_knows_whether_it_replaces() {
     let refuses = |guards| at_its_turn(guards, api(), api()).unwrap().applies[0].refuses_replacement;
     assert_eq!(
         [refusing_loss(&[]), refusing_loss(&["Db"]), Guards::default()].map(refuses),
-        [true, false, false]
+        [true, false, true]
     );
     let config = deploy(refusing_loss(&[]), &["Api"]);
     let view = json!(plan(&config, vec![api()]).views(&ExternalState::default())[0]);
@@ -412,7 +416,7 @@ fn p36_a_version_that_stays_refuses_the_delete_of_what_it_has_read_also_from_ano
     let read = json!({"Fn::GetStackOutput": {"StackName": "Store", "OutputName": "Name"}});
     let [deployed, version] = function_and_version(&json!("the-orders"), "one");
     let [wanted, _] = function_and_version(&read, "one");
-    let config = deploy(Guards::default(), &["Store", "Api", "Live"]);
+    let config = deploy(giving_up_all(), &["Store", "Api", "Live"]);
     let refusals = |queue_name: &str, recreate: &[ResourceAddress]| {
         let mut live = stack("Live", &json!({"Release": version}), &json!({"Release": version}));
         live.recreate = recreate.to_vec();
@@ -436,7 +440,7 @@ fn p36_a_pinned_version_only_warns_of_a_delete_in_its_own_stack() {
         &json!({"Jobs": queue("old"), "Fn": deployed, "Release": version}),
         &json!({"Jobs": queue("new"), "Fn": wanted, "Release": release}),
     );
-    let config = deploy(Guards::default(), &["Api"]);
+    let config = deploy(giving_up_all(), &["Api"]);
     let plan = plan(&config, vec![api]);
     assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let warnings = plan.views(&ExternalState::default())[0].warnings.concat();
@@ -482,7 +486,7 @@ fn g13_a_replaced_resource_waits_for_its_readers_in_the_run() {
 
 #[test]
 fn g13_readers_outside_of_the_run_are_named_and_refuse_nothing() {
-    let config = deploy(Guards::default(), &["Store"]);
+    let config = deploy(giving_up_all(), &["Store"]);
     let effects = |stack: UnplannedStack, held: Option<&str>| {
         let plan = plan(&config, vec![stack]);
         let stored = [extract("Front", reading("Store", held))];
@@ -633,7 +637,7 @@ fn a_resource_is_not_replaced_under_its_export_to_another_region() {
         let properties = json!({"ServiceToken": "arn:aws:lambda:us-east-1:123456789012:function:f", "WriterProps": {"exports": exports}});
         json!({"Orders": queue(name), "Writer": {"Type": "Custom::CrossRegionExportWriter", "Properties": properties}})
     };
-    let config = deploy(Guards::default(), &["Api"]);
+    let config = deploy(giving_up_all(), &["Api"]);
     for (name, export, is_refused) in [("old", "/a", false), ("new", "/a", true), ("new", "/b", false)] {
         let deployed = resources("old", json!({"/a": "the-orders"}));
         let wanted = resources(name, json!({export: {"Ref": "Orders"}}));
@@ -671,8 +675,11 @@ fn a_name_is_qualified_only_if_it_means_one_resource() {
         stack("Web", &json!({"Jobs": queue("c")}), &json!({"T": topic()})),
     ];
     let paths = [[("Jobs".into(), "Dev/Api/Jobs".into())].into(), Paths::new()];
-    let names = ["Dev/Api/Jobs", "Dead", "Jobs", "Web.Jobs"].map(str::to_owned);
-    assert_eq!(qualified_names(&names, &stacks, &paths), ["Api.Jobs", "Api.Dead", "Jobs", "Web.Jobs"]);
+    let names = ["Dev/Api/Jobs", "Dead", "Jobs", "Web.Jobs"];
+    assert_eq!(
+        resources_given_up(&refusing_loss(&names), &stacks, &paths),
+        ["Api.Jobs", "Api.Dead", "Jobs", "Web.Jobs"]
+    );
 }
 
 #[test]

@@ -11,9 +11,9 @@ use super::refusal;
 use super::target::{NamedStacks, ReadRun};
 use crate::error::Error;
 use crate::next_command::NextCommand;
-use crate::references::abridged;
 use crate::revision::log::{BEFORE, Log, LoggedRun, owner_of};
 use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
+use crate::text::abridged;
 
 /// How many digits of a commit are enough. Git prints as many.
 const MIN_COMMIT_DIGITS: usize = 7;
@@ -54,7 +54,9 @@ impl CommitSearch<'_> {
 
         let runs = self.deploys_of(&commit, log, reader).await?;
         let Some(oldest) = runs.last() else {
-            let message = format!("the history has no run or commit `{commit}` to roll back to");
+            let message = format!(
+                "the history has no run `{commit}`, and no deploy of such a commit without uncommitted changes"
+            );
             return Err(refusal(message)
                 .hint(format!(
                     "{} lists the deploys that changed a stack, with their names and commits",
@@ -83,7 +85,9 @@ impl CommitSearch<'_> {
             stream::iter(candidates).map(with_summary).buffered(CONCURRENT_READS).try_collect().await?;
 
         runs.retain(|(_, summary)| {
-            summary.claims.commit.to_ascii_lowercase().starts_with(commit)
+            // A deploy with uncommitted changes is not one of the commit.
+            !summary.claims.dirty
+                && summary.claims.commit.to_ascii_lowercase().starts_with(commit)
                 && summary.chosen().any(|stack| self.stacks.includes(&stack.key()))
         });
         Ok(runs)

@@ -14,6 +14,7 @@ use crate::assembly::input::{AssemblySource, DeployInput};
 use crate::input::expiry::{Expiry, ExpiryRequest};
 use crate::name::RecordKey;
 use crate::run::documents::config::{GivenParameters, StackConfig};
+use crate::run::stack::redeploy::named_revision;
 use crate::run::{Run, StackReason};
 use crate::state::{AppMembership, Record};
 use crate::timestamp::Timestamp;
@@ -58,7 +59,14 @@ impl StackSettings<'_> {
         match member {
             Some(member) => apply_member(member, &mut config),
             None if config.adopted.is_some() => config.reason = StackReason::Adopted,
-            None => config.app = self.owning_app(stack),
+            None => {
+                config.app = self.owning_app(stack);
+                config.takes_over = self.takes_over(stack);
+                config.is_of_other_app = self.is_dependency_owned_by_other_app(stack);
+                config.commit = self.input.commit();
+                // An import repeats the deployed templates, so no other deploy may come in between.
+                config.expected_revision = self.input.import_only.then(|| named_revision(self.record(stack)));
+            }
         }
 
         // The user's parameters, alarms and expiry are not meant for a stack that cdkd has added to the run: a consumer
@@ -86,10 +94,6 @@ impl StackSettings<'_> {
     /// Returns the settings that the assembly gives to a stack.
     fn config_of_assembly(&self, stack: &SelectedStack) -> StackConfig {
         let key = stack.key();
-        // The input may name no stack of this stack's stage, as when `Prod/Api` pulls in `Shared/Network`. The plan
-        // then shows that stage (`unnamed_stage`). A run that shows no plan does not need it.
-        let is_plan_shown = self.input.options.dry_run || self.input.stop_to_ask;
-
         StackConfig {
             reason: if stack.included_as_dependency { StackReason::Dependency } else { StackReason::Chosen },
             tags: stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
@@ -99,23 +103,32 @@ impl StackSettings<'_> {
             depends_on: stack.declared_dependencies.clone(),
             adopted: self.adopted.get(&key).cloned(),
             stage: stack.stage.clone(),
-            unnamed_stage: if is_plan_shown { stack.unnamed_stage.clone() } else { None },
             do_not_refactor: stack.do_not_refactor.clone(),
             ..StackConfig::new(&key)
         }
     }
 
-    /// Returns the app to which a stack belongs after the run, or `None` if the run has no uploaded app with a name. A
-    /// deployed stack that is only a dependency keeps the app that it has on record, even if that is none.
+    /// Returns the app to which a stack belongs after the run. A deployed stack that is only a dependency keeps the app
+    /// that it has on record, even if that is none. So does a stack of an input that says nothing about its app.
     fn owning_app(&self, stack: &SelectedStack) -> Option<AppMembership> {
-        if let Some(record) = self.deployed_dependency(stack) {
-            return record.deploy()?.app;
-        }
         if !matches!(self.input.source, AssemblySource::Upload(_)) {
             return None;
         }
-
+        let owner = self.record(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
+        let keeps_owner = self.deployed_dependency(stack).is_some() || !self.says_which_app();
+        if keeps_owner && !self.takes_over(stack) {
+            return owner;
+        }
         Some(AppMembership { name: self.input.app_name.clone()?, stage: stack.stage.clone() })
+    }
+
+    /// Whether the input names its app, or says that the app has no name.
+    fn says_which_app(&self) -> bool {
+        self.input.app_name.is_some() || self.input.keep_owners
+    }
+
+    fn takes_over(&self, stack: &SelectedStack) -> bool {
+        self.input.take_over.iter().any(|name| stack.names().contains(&name.as_str()))
     }
 
     /// Returns the notification topics of a stack. As in CloudFormation, the stack keeps its topics unless the app or
@@ -145,7 +158,8 @@ impl StackSettings<'_> {
     /// Whether a stack is in the run only as a dependency, and its record names another app than the input does.
     fn is_dependency_owned_by_other_app(&self, stack: &SelectedStack) -> bool {
         let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
-        owner.is_some_and(|owner| self.input.app_name.as_ref() != Some(&owner.name))
+        let has_other_owner = owner.is_some_and(|owner| self.input.app_name.as_ref() != Some(&owner.name));
+        has_other_owner && self.says_which_app() && !self.takes_over(stack)
     }
 
     const fn expiry_request(&self, lifetime: Expiry) -> ExpiryRequest {
@@ -164,7 +178,7 @@ impl StackSettings<'_> {
         }
 
         // A deployed dependency that another app owns, such as a shared network stack, keeps its own rollback alarms.
-        if !self.is_dependency_owned_by_other_app(stack) {
+        if !config.is_of_other_app {
             config.new_triggers.clone_from(&input.rollback_triggers);
         }
 
@@ -193,6 +207,7 @@ fn apply_member(member: &Member, config: &mut StackConfig) {
     config.app.clone_from(&member.app);
     config.depends_on.clone_from(&member.depends_on);
     config.templates.assets.clone_from(&member.assets);
+    config.commit.clone_from(&member.commit);
     config.given_up.clone_from(&member.given_up);
     config.repeated_revision.clone_from(&member.repeated_revision);
     config.expected_revision.clone_from(&member.expected_revision);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
+use crate::input::commit::Commit;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::revision::Revision;
@@ -46,6 +47,8 @@ pub struct Member {
     /// The alarms and the expiry of a stack that a rollback brings back.
     pub rollback_triggers: Option<RollbackTriggers>,
     pub expires_at: Option<Timestamp>,
+    /// In a rollback, the commit of the revision.
+    pub commit: Option<Commit>,
 }
 
 impl Member {
@@ -63,6 +66,7 @@ impl Member {
             rollback_resources: None,
             rollback_triggers: None,
             expires_at: None,
+            commit: None,
         }
     }
 

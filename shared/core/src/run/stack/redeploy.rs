@@ -70,6 +70,11 @@ fn changed_meanwhile_error(key: &RecordKey) -> Error {
 }
 
 impl UnplannedStack {
+    /// Whether the stack expires both before and after the deploy. Its data is given up already.
+    pub(crate) fn keeps_expiring(&self) -> bool {
+        self.record.expiry().is_some() && self.stack.inputs.config.expires_at(&self.record).is_some()
+    }
+
     /// Whether the only purpose of the run is to revert drift. The drift was first *accepted* (written into the
     /// record), so that deploying the same revision undoes it. The run must have none of the other reasons for a
     /// redeploy: to follow new values, to set parameters, to release resources, or to recreate them.

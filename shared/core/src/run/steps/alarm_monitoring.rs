@@ -17,9 +17,9 @@ use crate::input::execution::StartDeploy;
 use crate::input::options::{OnExportChange, Options};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
-use crate::references::abridged;
 use crate::run::documents::result::{Outcome, StackSummary};
 use crate::run::{Run, document, rollback};
+use crate::text::abridged;
 use crate::timestamp::{Timestamp, whole_seconds};
 
 /// The time between two polls. The history of an alarm tells what has happened in between.

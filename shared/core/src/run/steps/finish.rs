@@ -72,6 +72,7 @@ impl Ending<'_> {
             timeline: did_anything.then(|| self.run.document_key(TIMELINE)),
             shown: None,
             plans: None,
+            refusals: None,
             destroy: None,
             cdkd_version: Some(self.cdkd_version.to_owned()),
             error,

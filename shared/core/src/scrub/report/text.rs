@@ -14,9 +14,8 @@
 use indexmap::{IndexMap, IndexSet};
 
 use super::{FoundSecret, Outcome, Report, SECRET_IN_UPLOAD, SecretLocation, name_with_reason};
-use crate::references::abridged;
 use crate::scrub::inventory::Owner;
-use crate::text::{format_time, several, wrap};
+use crate::text::{abridged, format_time, several, wrap};
 
 /// How many places of a secret in one stack the brief report names.
 const MAX_NAMED_PATHS: usize = 3;

@@ -10,7 +10,6 @@ use serde_json::Value;
 
 use super::companions;
 use super::leftovers::needs_consent;
-use super::losses::has_data_volume;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::templates::forget::forgotten_ids;
 use crate::direct_calls::deletes::supports_final_snapshot;
@@ -108,7 +107,6 @@ pub(crate) fn deletes_except(
 
         steps.push(Step {
             id: id.clone(),
-            has_data_volume: has_data_volume(state, record),
             needs: dependents_of(id, &dependencies),
             weight: weights.get(id).copied().unwrap_or(1),
             policy: Some(policy),

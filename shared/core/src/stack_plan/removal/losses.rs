@@ -5,7 +5,9 @@
 //! resource but gives the app an empty one. A *companion* is a custom resource that empties another resource when it is deleted.
 
 use super::companions::on_delete;
-use crate::resource_types::{self, OnDelete, companion, holds_data, holds_data_of_app};
+use crate::resource_types::{
+    LOG_GROUP, OnDelete, companion, holds_data, holds_data_with, is_delete_harmless,
+};
 use crate::schema;
 use crate::stack_plan::changes::rotation::overwrites_secret;
 use crate::stack_plan::identity::mentions_physical_id;
@@ -29,23 +31,29 @@ pub(crate) fn abandons_data(step: &Step) -> bool {
     }
     let Some(state) = &step.before else { return false };
 
-    // Unlike `holds_data`, this excludes log groups, because the app works as well with an empty one.
-    let is_stateful = holds_data_of_app(state.type_name()) || step.has_data_volume;
+    // The app works as well with an empty log group.
+    let is_stateful = holds_data_with(state.type_name(), state.properties()) && !loses_only_logs(step);
 
     // A step that restores an earlier resource gives the app that resource's data, and not an empty resource.
     let gets_new_resource =
-        step.phase == Phase::Apply && step.may_remove_resource() && step.restores.is_none();
+        step.phase == Phase::Apply && may_remove_existing(step) && step.restores.is_none();
     is_stateful && gets_new_resource && step.retains()
 }
 
-/// Whether a resource on record is an instance with a further disk that is deleted with it.
-pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
-    // The disks may be declared in a launch template, which is another resource of the stack.
-    let resources_of_stack = record
-        .resource_states()
-        .map(|(_, other)| (other.type_name().as_str(), other.id().as_str(), other.properties()));
+/// Whether the data that a step may lose is that of a log group.
+pub(crate) fn loses_only_logs(step: &Step) -> bool {
+    let type_name = step.before.as_ref().map_or(&step.type_name, ResourceState::type_name);
+    let is_of_log_group = type_name == LOG_GROUP
+        || companion(type_name).is_some_and(|companion| companion.target_type == LOG_GROUP);
+    is_of_log_group && !step.has_empty_successor
+}
 
-    resource_types::has_data_volume(state.type_name(), state.properties(), resources_of_stack)
+/// Whether a step may remove a resource that exists. A doubtful resource may be gone. An update without changes only
+/// checks that, and recreates the resource only if it is gone.
+fn may_remove_existing(step: &Step) -> bool {
+    let is_doubtful = step.before.as_ref().is_some_and(ResourceState::is_doubtful);
+    let only_checks = is_doubtful && step.operation == Operation::Update && step.why.is_empty();
+    step.may_remove_resource() && !only_checks
 }
 
 /// Whether the resource of a step has no data itself, but stops using a store of another stack while the stage gets an
@@ -56,8 +64,7 @@ pub(crate) fn gives_up_store(step: &Step) -> bool {
 }
 
 /// Returns the resource whose data a step loses because the template gives its logical id another type, as when a table
-/// becomes a global table. Data protection guards such a loss even in a stack that is not protected. A step that is
-/// marked with `has_empty_successor` does not count here.
+/// becomes a global table. A step that is marked with `has_empty_successor` does not count here.
 pub(crate) fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;
     let is_retyped = step.operation == Operation::Replace && old.type_name() != step.type_name;
@@ -85,6 +92,12 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
             _ => false,
         };
     }
+    // The handler of any other custom resource may delete what it has created. If it has answered an update with a new
+    // physical id, the pending delete of the old one is part of that update.
+    if schema::is_custom(state.type_name()) {
+        let is_removed = matches!(step.operation, Operation::Delete | Operation::Replace) && !step.retains();
+        return is_removed && !step.is_pending_delete() && delete_loses_data(state);
+    }
     // An update of a secret may overwrite its value, as when `GenerateSecretString` changes.
     if overwrites_secret(step).is_some() {
         return true;
@@ -95,10 +108,8 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
         return false;
     }
 
-    // `may_remove_resource` covers a delete and a certain or possible replacement. `retains` says that the policy of the step
-    // leaves the old resource in AWS.
-    let is_stateful = holds_data(state.type_name()) || step.has_data_volume;
-    is_stateful && step.may_remove_resource() && !step.retains()
+    // `retains` says that the policy of the step leaves the old resource in AWS.
+    delete_loses_data(state) && may_remove_existing(step) && !step.retains()
 }
 
 /// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected), because the stack
@@ -114,64 +125,39 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
         return false;
     }
 
-    // A doubtful resource may be gone. An update without changes only checks that, and recreates the resource only if
-    // it is gone.
-    let is_update_without_changes = step.operation == Operation::Update && step.why.is_empty();
-    if is_update_without_changes && state.is_doubtful() {
-        return false;
-    }
-
-    step.may_remove_resource() && !step.retains()
+    may_remove_existing(step) && !step.retains()
 }
 
-/// Whether a step is an update for which only AWS can tell if it needs a replacement, as for some changes of a
-/// database. The deploy can try such an update with `Step::refuses_replacement`, so that it fails instead of replacing
-/// the resource.
-pub(crate) fn aws_decides_replacement(step: &Step) -> bool {
-    let Some(before) = step.before.as_ref() else {
-        return false;
-    };
-    if step.operation != Operation::Update || !step.may_replace {
-        return false;
-    }
+/// Whether a step is an update that may or may not need a replacement: only AWS can tell, as for some changes of a
+/// database, or it depends on a value that is not known yet. The deploy can try such an update with
+/// `Step::refuses_replacement`, so that it fails instead of replacing the resource.
+pub(crate) fn has_uncertain_replacement(step: &Step) -> bool {
     // The handler of a custom resource reports a replacement only after it has made it. It is then too late to refuse.
-    if schema::is_custom(&step.type_name) {
-        return false;
-    }
-    // An opaque provider, such as a CloudFormation stack for the single resource, decides on its own.
-    if step.provisioner.is_opaque() {
-        return true;
-    }
-    let Some(schema) = schema::lookup(&step.type_name) else { return false };
-    schema.may_replace(before.properties(), &step.desired)
+    step.may_replace && !schema::is_custom(&step.type_name)
 }
 
-/// Whether a resource is a companion whose delete may empty its target. This judges a recorded resource, whereas
-/// `destroys_data` judges a step of a plan, and a resource of any type.
-pub fn is_emptying_companion(state: &ResourceState) -> bool {
-    companion(state.type_name()).is_some() && on_delete(state) != OnDelete::KeepsData
+/// Whether the delete of a recorded resource may lose data. In contrast, `destroys_data` judges a step of a plan.
+pub fn delete_loses_data(state: &ResourceState) -> bool {
+    let type_name = state.type_name();
+    if companion(type_name).is_some() {
+        on_delete(state) != OnDelete::KeepsData
+    } else if schema::is_custom(type_name) {
+        !is_delete_harmless(type_name, state.properties())
+    } else {
+        holds_data_with(type_name, state.properties())
+    }
 }
 
-/// Whether a step may destroy the data of a resource that has just been moved to another logical id or stack. `record` is the
-/// record from which the step was planned.
-///
-/// This happens in two ways:
-/// - The template is from before the move. For example, a table has got a new logical id, and a deploy of the old app
-///   would delete the table under that id.
-/// - The step deletes a custom resource that names a moved store. For example, a bucket has moved to another stack
-///   without its `autoDeleteObjects` companion, whose delete would empty the bucket.
-pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
-    let Some(state) = step.before.as_ref() else {
+/// Whether a step deletes a custom resource that names a store which has just moved. For example, a bucket has moved to
+/// another stack without its `autoDeleteObjects` companion, whose delete would empty the bucket. `record` is the record
+/// from which the step was planned.
+pub(crate) fn may_empty_moved_store(step: &Step, record: &Record) -> bool {
+    let Some(state) = step.before.as_ref() else { return false };
+    if step.phase != Phase::CleanUp
+        || step.operation != Operation::Delete
+        || !schema::is_custom(state.type_name())
+    {
         return false;
-    };
-    if step.phase != Phase::CleanUp || step.operation != Operation::Delete {
-        return false;
-    }
-
-    if !schema::is_custom(state.type_name()) {
-        // The resource has an arrival if a move has just brought it here.
-        let has_just_moved_here = !step.is_pending_delete() && state.arrival().is_some();
-        return has_just_moved_here && destroys_data(step);
     }
 
     // cdkd knows what the handler of a companion does. Any other handler may empty each resource that its properties name.

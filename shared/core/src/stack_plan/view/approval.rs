@@ -3,7 +3,7 @@
 //! Everything follows from the views of the plans, so the Lambda functions and `cdkdctl` come to the same decision.
 //!
 //! `reason` checks only what one approval level covers. `concerns` adds all else that a person should confirm, such as
-//! a loss of data, and `cdkdctl` uses it to ask. `judge` refuses a run with `reason`, or with `first_question` if the
+//! a hotfix that is overwritten, and `cdkdctl` uses it to ask. `judge` refuses a run with `reason`, or with `first_question` if the
 //! run is to stop so that `cdkdctl` can ask (`stops_to_ask`).
 
 use indexmap::IndexSet;
@@ -11,7 +11,7 @@ use indexmap::IndexSet;
 use super::outsiders;
 use super::stack_view::{ReaderEffect, ResourceView, StackView};
 use crate::input::options::Approval;
-use crate::text::listed;
+use crate::text::{listed, one_line};
 
 /// The reason for a question about a plan with a misspelt property, or with a name that is taken.
 pub const PREDICTED_REFUSAL: &str = "AWS will probably refuse it";
@@ -24,18 +24,24 @@ pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
         Approval::Broadening => reason_naming(
             "it widens permissions in",
             stacks_where(plans, |plan| !plan.permissions.is_empty()),
-        )
-        .or_else(|| change_of_owner(plans)),
+        ),
         Approval::Destructive => {
             reason_naming("it may remove or replace", resources_where(plans, ResourceView::may_remove))
-                .or_else(|| change_of_owner(plans))
         }
     }
 }
 
-/// Returns the reason if a stack passes from one app to another. That needs an approval at every level except `never`.
-pub fn change_of_owner(plans: &[StackView]) -> Option<String> {
-    reason_naming("it changes which app owns", stacks_where(plans, |plan| plan.change_of_owner().is_some()))
+/// Returns the reason to ask about stacks whose live commits are not among the ancestors of the deployed one. The run
+/// knows only the nearest ancestors, so `is_ancestor` lets a client ask Git.
+pub fn diverged_commits(plans: &[StackView], is_ancestor: impl Fn(&str) -> bool) -> Option<String> {
+    let live_commits: IndexSet<&str> =
+        plans.iter().filter_map(|plan| plan.replaced_commit.as_deref()).collect();
+    let missing: Vec<String> = live_commits
+        .into_iter()
+        .filter(|id| !is_ancestor(id))
+        .map(|id| format!("{:.8}", one_line(id)))
+        .collect();
+    reason_naming("your checkout lacks the live commit", missing.iter().map(String::as_str).collect())
 }
 
 /// Returns the reasons for which a person at a terminal is asked. `approval` is what a flag or `cdk.json` says. `None`
@@ -45,23 +51,12 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
         return Vec::new();
     }
 
-    let changed_plans = plans.iter().filter(|plan| plan.changes);
-    let unnamed_stages = changed_plans.filter_map(|plan| plan.unnamed_stage.as_deref());
     let readers = plans.iter().flat_map(|plan| &plan.readers);
     let readers_losing_values: Vec<String> =
         readers.filter(|reader| reader.effect == ReaderEffect::Loses).map(outsiders::name_of).collect();
 
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
-        reason_naming("it may delete the data in", resources_where(plans, may_delete_data)),
-        reason_naming(
-            "it may put an empty stateful resource in the place of",
-            resources_where(plans, may_abandon_data),
-        ),
-        reason_naming(
-            "these resources may switch from another stack's resource with data to a new, empty one:",
-            resources_where(plans, |resource| resource.gives_up_store),
-        ),
         reason_naming(
             "it overwrites manual changes in",
             resources_where(plans, |resource| !resource.overwrites.is_empty()),
@@ -74,19 +69,14 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
             "it may remove values that these stacks read:",
             readers_losing_values.iter().map(String::as_str).collect(),
         ),
-        change_of_owner(plans),
         reason_naming(
             "it turns off the termination protection of",
             stacks_where(plans, StackView::ends_protection),
         ),
         reason_naming("it destroys", stacks_where(plans, StackView::is_pruned)),
-        reason_naming("it changes stages that you did not name:", unnamed_stages.collect()),
         reason_naming("it redeploys these consuming stacks:", stacks_where(plans, |plan| plan.follows)),
     ];
-
-    // The set drops a change of owner that `reason` has named already.
-    let concerns: IndexSet<String> = concerns.into_iter().flatten().collect();
-    Vec::from_iter(concerns)
+    concerns.into_iter().flatten().collect()
 }
 
 /// Returns the first reason to stop a run that has no saved plan, so that `cdkdctl` can ask the user. Besides the
@@ -107,25 +97,11 @@ pub(crate) fn first_question(
          They are now in",
         stacks_where(plans, |plan| !plan.offered_moves.is_empty()),
     ));
+    questions.extend(diverged_commits(plans, |_| false));
     if predicts_refusal {
         questions.push(PREDICTED_REFUSAL.to_owned());
     }
     questions.into_iter().next()
-}
-
-fn may_delete_data(resource: &ResourceView) -> bool {
-    loses_own_data(resource) && !resource.leaves_data_in_aws()
-}
-
-/// Whether the data stays in AWS, while the app may get an empty resource in its place.
-fn may_abandon_data(resource: &ResourceView) -> bool {
-    loses_own_data(resource) && resource.leaves_data_in_aws()
-}
-
-/// Whether the resource itself has the data that is lost. `loses_data` is also set on a resource that only switches
-/// from another stack's resource with data to an empty one (`gives_up_store`). `concerns` lists that separately.
-fn loses_own_data(resource: &ResourceView) -> bool {
-    resource.loses_data && !resource.gives_up_store
 }
 
 fn stacks_where(plans: &[StackView], is_selected: fn(&StackView) -> bool) -> IndexSet<&str> {
@@ -155,9 +131,9 @@ mod tests {
         let table =
             json!({"id": "Store1", "path": "Dev/Api/Store", "operation": "delete", "losesData": true});
         let plans = [
-            json!({"stack": "Api", "changes": true, "resources": [table], "rights": [], "unnamedStage": "Dev"}),
+            json!({"stack": "Api", "changes": true, "resources": [table], "rights": []}),
             json!({"stack": "Web", "changes": true, "resources": [{"id": "Role", "operation": "update"}], "rights": [{}]}),
-            json!({"stack": "Jobs", "changes": false, "unnamedStage": "Prod"}),
+            json!({"stack": "Jobs", "changes": false}),
         ]
         .map(|plan| from_json::<StackView>(&plan));
         let levels = [Approval::Never, Approval::AnyChange, Approval::Broadening, Approval::Destructive];
@@ -170,14 +146,7 @@ mod tests {
                 "it may remove or replace Dev/Api/Store"
             ]
         );
-        assert_eq!(
-            concerns(&plans, None),
-            [
-                "it widens permissions in Web",
-                "it may delete the data in Dev/Api/Store",
-                "it changes stages that you did not name: Dev"
-            ]
-        );
+        assert_eq!(concerns(&plans, None), ["it widens permissions in Web"]);
         assert!(concerns(&plans, Some(Approval::Never)).is_empty() && concerns(&plans[2..], None).is_empty());
     }
 }

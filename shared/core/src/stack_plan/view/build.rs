@@ -83,8 +83,8 @@ pub struct ViewContext {
     pub offered: Vec<MoveView>,
     /// The removed resources that equal several new ones, so that cdkd cannot suggest a move.
     pub ambiguous: Vec<AmbiguousMove>,
-    /// The stage of the stack, if the user has not selected any stack of that stage.
-    pub unnamed_stage: Option<String>,
+    /// The live commit of a stack that changes, unless it is known to be an ancestor of the deployed commit.
+    pub replaced_commit: Option<String>,
     /// Whether the stack is in the run only because it imports from another stack of the run.
     pub follows: bool,
     /// The stacks outside of the run that read an output which the plan affects.
@@ -167,7 +167,7 @@ pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
         expiry: context.expiry.clone(),
         identifiers: Vec::new(),
         account: context.account.clone(),
-        unnamed_stage: context.unnamed_stage.clone(),
+        replaced_commit: context.replaced_commit.clone(),
         follows: context.follows,
         readers: context.readers.clone(),
         dependents: context.dependents.clone(),

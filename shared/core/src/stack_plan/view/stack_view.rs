@@ -62,10 +62,9 @@ pub struct StackView {
     pub identifiers: Vec<NamedIdentifier>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
-    /// The CDK stage of the stack, if the user has not selected any stack of that stage. A change in such a stage is a
-    /// reason to ask for an approval.
+    /// The live commit of a stack that changes, unless it is known to be an ancestor of the deployed commit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub unnamed_stage: Option<String>,
+    pub replaced_commit: Option<String>,
     /// Whether the stack is in the run only because it uses values of others in it.
     #[serde(skip_serializing_if = "Not::not")]
     pub follows: bool,
@@ -384,14 +383,6 @@ impl ResourceView {
         self.is(Operation::Retain) || self.policy.is_some_and(DeletionPolicy::retains)
     }
 
-    /// Whether the data that the app loses stays in AWS. The answer means something only if `loses_data` is set.
-    ///
-    /// A create deletes nothing. It has `loses_data` if an earlier deploy has retained a resource with data under its
-    /// logical id, and the app now gets an empty one instead.
-    pub(crate) fn leaves_data_in_aws(&self) -> bool {
-        self.is_retained() || self.is(Operation::Create)
-    }
-
     /// Whether the step deletes, retains or replaces the resource, or may replace it.
     pub fn may_remove(&self) -> bool {
         self.may_replace
@@ -463,7 +454,7 @@ mod tests {
                 "whoPaths": ["Web/Role"], "onPaths": ["Web/Queue"],
             }],
             "moves": [moved], "offeredMoves": [moved], "ambiguousMoves": [{ "type": "T", "from": [place], "to": [place] }],
-            "settings": [{ "path": "Pruned", "after": true }], "account": "123456789012", "unnamedStage": "Dev", "follows": true,
+            "settings": [{ "path": "Pruned", "after": true }], "account": "123456789012", "replacedCommit": "4f1c", "follows": true,
             "readers": [{ "stack": "Api", "region": "us-east-1", "output": "O", "effect": "outdated" }],
             "dependents": ["Jobs (eu-west-1)"], "needsSavedPlan": true,
             "expiry": { "path": "Expires", "after": "2027-01-02 03:04:05 UTC" },

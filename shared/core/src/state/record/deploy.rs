@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use super::Record;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
+use crate::input::commit::Commit;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RoleArn;
 use crate::state::field::{Object, or_default};
@@ -78,6 +79,8 @@ pub struct Deploy {
     pub rollback_triggers: Option<RollbackTriggers>,
     /// When the stack expires, in milliseconds since 1970.
     pub expires_at: Option<i64>,
+    /// The Git commit from which the revision was deployed.
+    pub commit: Option<Commit>,
     /// The fields of later versions of cdkd.
     #[serde(flatten)]
     pub unknown: Object,

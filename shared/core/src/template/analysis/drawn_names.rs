@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::address::{nested_name, split_parent};
-use crate::resource_types::{CFN_JSON, SecondCreate, companion, second_create};
+use crate::resource_types::{CFN_JSON, companion, is_second_create_harmless};
 use crate::schema::{self, PropertyPath};
 use crate::secrets::chance::names_credential;
 use crate::state::tree::NESTED;
@@ -166,8 +166,7 @@ pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
     for (stack, template) in templates {
         for (_, resource) in entries_of(&template["Resources"]) {
             let type_name = resource["Type"].as_str().unwrap_or_default();
-            if schema::is_custom(type_name)
-                && second_create(type_name, &resource["Properties"]) != SecondCreate::Harmless
+            if schema::is_custom(type_name) && !is_second_create_harmless(type_name, &resource["Properties"])
             {
                 search.visit(stack, &resource["Properties"]);
             }

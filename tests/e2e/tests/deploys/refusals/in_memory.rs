@@ -4,7 +4,6 @@ use cdkd_core::Result;
 use cdkd_core::assembly::Request;
 use cdkd_core::assembly::input::{DeployInput, DestroyInput, StackValues};
 use cdkd_core::assembly::source::{ZipBytes, open};
-use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::state::Record;
 use cdkd_e2e::{App, Stack, check_hint};
 use cdkd_offline::stack::OfflineStack;
@@ -16,7 +15,6 @@ use super::parameter;
 fn plan(zip: &[u8], stacks: &[&str]) -> Result<()> {
     let request = Request {
         publish_only: false,
-        exporters: Exporters::All,
         stacks: stacks.iter().map(|name| (*name).to_owned()).collect(),
         exclusively: false,
         region: REGION.parse()?,

@@ -7,7 +7,7 @@ fn e15_the_deadly_embrace_ends_in_one_run() {
     let world = world();
     let stacks = ["Beta-Data", "Beta-Service"];
     let export = "Beta-Data:ExportsOutputFnGetAttJobsDF1CC2D4Arn85C9CFC3";
-    let run = sample(&world, "stages", "cdk.out", json!({}));
+    let run = sample(&world, "stages", "cdk.out", json!({ "stacks": ["**"] }));
     succeeded(&run);
     let outcomes = run.outcomes();
     assert_eq!(outcomes[0], "Beta-Data deployed", "{outcomes:?}");
@@ -45,7 +45,7 @@ fn e15_the_deadly_embrace_ends_in_one_run() {
     settled(&world, &stacks);
 
     // The new application does not say which of the two stacks has to be changed first.
-    let run = sample(&world, "stages", "cdk.out.changed", json!({}));
+    let run = sample(&world, "stages", "cdk.out.changed", json!({ "stacks": ["**"] }));
     succeeded(&run);
     assert_eq!(
         run.outcomes().iter().map(String::as_str).collect::<BTreeSet<_>>(),
@@ -57,7 +57,8 @@ fn e15_the_deadly_embrace_ends_in_one_run() {
     index_says(&world, export, None);
     settled(&world, &stacks);
     // The first application is deployed again. The export is new, and the consumer waits for it.
-    let run = sample(&world, "stages", "cdk.out", json!({ "stacks": ["Beta-Service"] }));
+    let input = json!({ "stacks": ["Beta-Service"], "allowDataLoss": ["Beta/Service/Own"] });
+    let run = sample(&world, "stages", "cdk.out", input);
     succeeded(&run);
     assert_eq!(run.outcomes(), ["Beta-Data deployed", "Beta-Service deployed"]);
     assert_eq!(value(), json!(arn));
@@ -91,6 +92,7 @@ fn e15_a_reference_turns_round_in_one_run() {
 #[test]
 fn e15_a_consumer_that_fails_keeps_what_its_producer_gives_up() {
     let world = world();
+    world.give_up_data();
     let old = || {
         App::from([
             producer_of("KeepP", &["keep"], &json!({}), &json!({ "Stays": setting(&json!("v")) })),
@@ -147,6 +149,7 @@ fn e15_a_consumer_that_fails_keeps_what_its_producer_gives_up() {
 #[test]
 fn p16_a_delete_that_aws_refuses_waits_for_a_run_that_names_it() {
     let world = world_of_cloud_control();
+    world.give_up_data();
     let new = || {
         App::from([Stack::with("StuckP", &json!({ "Stays": setting(&json!("v")) })), consumer("StuckC", &[])])
     };
@@ -228,6 +231,7 @@ fn e4_two_stacks_of_a_run_do_not_export_one_name() {
 #[test]
 fn e29_a_physical_name_moves_from_one_stack_to_another() {
     let world = world_of_cloud_control();
+    world.give_up_data();
     let stack = |name: &str, with: bool| {
         let mut resources = json!({ "Stays": setting(&json!("v")) });
         if with {
@@ -300,6 +304,7 @@ fn e18_a_value_that_changes_is_told_to_consumers_outside_the_run() {
 #[test]
 fn e22_a_consumer_outside_that_comes_while_a_run_takes_an_export_away() {
     let world = world();
+    world.give_up_data();
     // No other stack imports the export when the run is prepared. One does before the clean-up, while the
     // export still exists.
     world.deploy([producer("LateP", &["late"]), consumer("LateC", &["late"])]);

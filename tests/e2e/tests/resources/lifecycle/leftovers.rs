@@ -27,6 +27,7 @@ fn replace_full_bucket(world: &World, stack: &str, [old, new]: [&str; 2]) -> Val
 #[test]
 fn later_deploys_only_warn_until_the_leftover_is_released() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let command = "release Leftover --region us-east-1 --resource leftover-old";
 
@@ -49,6 +50,7 @@ fn later_deploys_only_warn_until_the_leftover_is_released() {
 #[test]
 fn a_destroy_names_a_leftover_and_ends() {
     let world = world();
+    world.give_up_data();
     replace_full_bucket(&world, "LeftBehind", ["left-behind-old", "left-behind-new"]);
 
     let output = world.destroy("LeftBehind").output();
@@ -88,6 +90,7 @@ fn the_corrected_app_deploys_although_a_handler_refuses_to_delete_its_failed_cre
 #[test]
 fn a_bucket_whose_delete_was_refused_stays_until_a_deploy_names_it() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     let without_bucket = |value: &str| Stack::with("StillUsed", &json!({ "P": setting(&json!(value)) }));
     world.deploy(bucket("StillUsed", "still-used", "1"));
@@ -108,6 +111,7 @@ fn a_bucket_whose_delete_was_refused_stays_until_a_deploy_names_it() {
 #[test]
 fn the_first_plan_after_a_refused_delete_can_be_deployed() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     replace_full_bucket(&world, "PlannedAfter", ["planned-after-old", "planned-after-new"]);
 
@@ -122,6 +126,7 @@ fn the_first_plan_after_a_refused_delete_can_be_deployed() {
 #[test]
 fn a_leftover_returns_with_its_data_and_survives_the_rollback_of_that() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
     replace_full_bucket(&world, "Revived", ["revived-old", "revived-new"]);
     api.delete_object("revived-old", "order").unwrap();
@@ -173,6 +178,7 @@ fn a_deploy_after_a_failed_destroy_goes_on_with_the_retained_resources() {
 #[test]
 fn a_run_that_only_tries_a_delete_again_is_not_the_last_deploy() {
     let world = world();
+    world.give_up_data();
     replace_full_bucket(&world, "TriedAgain", ["tried-again-old", "tried-again-new"]);
     for _ in 0..2 {
         world
@@ -195,6 +201,7 @@ fn a_run_that_only_tries_a_delete_again_is_not_the_last_deploy() {
 #[test]
 fn a_second_prune_names_a_leftover_and_ends() {
     let world = world();
+    world.give_up_data();
     let rest = || Stack::with("PruneStays", &json!({ "P": setting(&json!("1")) }));
     let input = json!({ "appName": "full-bucket", "prune": true });
     world.deploy_with([rest(), bucket("PruneGoes", "prune-full", "1")], input.clone()).output();
@@ -234,6 +241,7 @@ fn with_user_of_queue(name: &str, user: Option<Value>, mut consumer: Value) -> A
 #[test]
 fn a_producer_keeps_what_a_leftover_imports_and_deploys() {
     let world = world();
+    world.give_up_data();
     let app =
         |user: Option<Value>| with_user_of_queue("HeldFrom", user, json!({ "P": setting(&json!("1")) }));
     world.deploy(app(Some(importing_bucket("holding-files", "HeldFrom"))));
@@ -253,6 +261,7 @@ fn a_producer_keeps_what_a_leftover_imports_and_deploys() {
 #[test]
 fn a_producer_deletes_what_only_a_custom_leftover_imports() {
     let world = world();
+    world.give_up_data();
     let handler = Handler::new(&world, "holds-no-import", |event| {
         let status = if event["RequestType"] == "Delete" { "FAILED" } else { "SUCCESS" };
         Some(success(
@@ -314,6 +323,7 @@ def handler(event, context):
 #[test]
 fn a_handler_leaves_with_its_role_although_it_has_refused_to_delete_a_failed_create() {
     let world = world();
+    world.give_up_data();
     let name = "HandlerLeaves";
     let app = |hook: Option<&str>| {
         let mut resources = json!({});
@@ -350,6 +360,7 @@ fn a_handler_leaves_with_its_role_although_it_has_refused_to_delete_a_failed_cre
 #[test]
 fn a_bucket_that_has_only_the_name_of_a_leftover_is_not_deleted() {
     let world = world();
+    world.give_up_data();
     let api = world.aws.api();
 
     for (stack, old, new) in
@@ -373,6 +384,7 @@ fn a_bucket_that_has_only_the_name_of_a_leftover_is_not_deleted() {
 #[test]
 fn a_producer_replaces_what_a_leftover_imports_and_keeps_the_old_resource() {
     let world = world();
+    world.give_up_data();
     let app = |queue_name: &str, has_bucket: bool| {
         let producer = json!({
             "Resources": { "Jobs": resource(QUEUE, &json!({ "QueueName": queue_name })) },
@@ -407,6 +419,7 @@ fn a_producer_replaces_what_a_leftover_imports_and_keeps_the_old_resource() {
 #[test]
 fn the_release_of_a_leftover_changes_no_other_resource() {
     let world = world();
+    world.give_up_data();
     refuse_failing_ends(&world.aws).unwrap();
     let release = ["release", "OnlyThat", "--resource", "only-that-old", "--yes"];
     replace_full_bucket(&world, "OnlyThat", ["only-that-old", "only-that-new"]);

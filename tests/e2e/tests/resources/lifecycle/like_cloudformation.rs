@@ -13,6 +13,7 @@ use super::runs::steps;
 #[test]
 fn a_retained_bucket_is_not_in_the_way_when_its_logical_id_comes_back() {
     let world = world();
+    world.give_up_data();
     let name = "RetainedAgain";
     let app =
         || Stack::with(name, &json!({ "Bucket": { "Type": "AWS::S3::Bucket", "DeletionPolicy": "Retain" } }));

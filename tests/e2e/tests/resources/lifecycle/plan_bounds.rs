@@ -90,6 +90,7 @@ fn the_plan_says_that_a_table_with_another_key_is_replaced() {
 #[test]
 fn a_new_key_deletes_the_old_table_after_the_consumer_in_the_run_has_moved() {
     let world = world();
+    world.give_up_data();
     let name = "KeyMoved";
     let app = |key: &str| [exporter(name, &table(key)), consumer("KeyFollower", &[name])];
     world.deploy(app("id"));
@@ -142,6 +143,7 @@ fn a_conditional_change_passes_while_others_import_only_if_aws_makes_it_in_place
 fn e24_cloudformation_replaces_nothing_that_a_stack_outside_of_the_run_imports() {
     const CLUSTER: &str = "AWS::DocDB::DBCluster";
     let world = world();
+    world.give_up_data();
     let name = "Unannounced";
     let cluster = |days: u32| {
         json!({ "Type": CLUSTER, "UpdateReplacePolicy": "Delete", "Properties": {
@@ -195,6 +197,7 @@ fn a_custom_resource_cannot_change_its_type() {
 #[test]
 fn a_rollback_keeps_a_replacement_that_is_to_be_retained() {
     let world = world();
+    world.give_up_data();
     let name = "KeptReplacement";
     let resources = |queue: &str| json!({ "Queue": { "Type": QUEUE, "Properties": { "QueueName": queue }, "UpdateReplacePolicy": "Retain" } });
     world.deploy(Stack::with(name, &resources("kept-original")));

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `RefusedByRule` | a change of a stack under the rule, and either no saved plan or a refusal by the review function |
 //! | `CannotRollBack` | one of the limits of a rollback in the runs that the stacks have had |
-//! | `DataLossRefused` | a move that is at risk, or an option or a rule that refuses losses; then a queue has to go, or the run has to add one while it stops using a queue of another stack |
+//! | `DataLossRefused` | a move that is at risk, or a stack whose data is not given up; then a queue or a custom resource has to go, or the run has to add one while it stops using a queue of another stack |
 //! | `CannotMove` | a resource that is to move and has several equal matches, would be replaced, enters a stack that expires or was left unfinished; a move that is rolled back without its new stack in the run; or a former stack with a resource that no file lists |
 //! | `StackHasActiveImportsError` | a stack that imports or holds what is removed; a read or a dependency counts only against an expiry |
 
@@ -23,8 +23,9 @@ mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_core::input::options::{Approval, OnDataLoss, OnExportRemoval};
+use cdkd_core::input::options::{Approval, OnExportRemoval};
 use cdkd_core::protocol::journal::TOKEN_LIFE;
+use cdkd_core::schema::is_custom;
 use cdkd_core::timestamp::millis;
 
 use super::view::Seen;
@@ -33,7 +34,7 @@ use crate::app::{INNER, Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, S
 use crate::aws::cloud::{Operation, QUEUE, Refusal, text};
 use crate::aws::{CDK_BUCKET, LEAKED, reference_to, settings};
 use crate::history::Rule;
-use crate::run::{Command, Preview, Run};
+use crate::run::{Command, EVERYTHING, Preview, Run};
 use crate::runtime;
 use crate::synthesis::{DEFAULT_WORD, NOTHING, asset_of};
 
@@ -50,8 +51,17 @@ pub enum Reason {
 const NEW: &str = "(new)";
 
 impl Scene<'_> {
-    pub(super) fn refuses_loss(run: &Run) -> bool {
-        run.intent.options.on_data_loss == OnDataLoss::Refuse || run.intent.may_lose.is_some()
+    /// Whether a run needs consent to lose data in a stack. A destroy is a consent, and so is an expiry.
+    pub(super) fn guards_data(&self, run: &Run, stack: StackName) -> bool {
+        let intent = &run.intent;
+        let has_rule = self.checker.rule == Some((Rule::NamedDataLoss, stack));
+        if intent.command == Command::Destroy {
+            return has_rule || intent.may_lose.is_some();
+        }
+
+        let keeps_expiring = self.before.stack(stack).expires && intent.input["expireIn"] != "never";
+        let has_pattern = intent.consents().iter().any(|name| name == EVERYTHING);
+        has_rule || !has_pattern && (intent.is_strict() || !keeps_expiring)
     }
 
     pub(super) fn check_refusals(&self) -> Result<Option<Reason>, Violation> {
@@ -148,13 +158,9 @@ impl<'a> PlannedStacks<'a> {
         stack.resources.iter().any(|(slot, resource)| resource.path(*slot) == path)
     }
 
-    /// Whether an option or a rule of the installation refuses the loss of data.
+    /// Whether the run needs consent to lose data. A stack that changes its owner stops expiring.
     fn guards_data(&self) -> bool {
-        let has_rule = match self.scene.checker.rule {
-            Some((Rule::NamedDataLoss, stack)) => self.planned.contains_key(&stack),
-            _ => false,
-        };
-        has_rule || Scene::refuses_loss(self.run)
+        self.any_stack(|name| self.scene.guards_data(self.run, name)) || self.changes_owner()
     }
 
     /// Whether the run would lose data that is guarded.
@@ -170,9 +176,15 @@ impl<'a> PlannedStacks<'a> {
 
         queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
             || is_guarded && has_recovered_queue
+            || is_guarded && self.deletes_custom_resource()
             || is_guarded && self.gives_up_queue_of_other_stack() && self.creates_queue()
             || is_guarded && self.has_retained_queue() && self.creates_queue()
             || self.deletes_custom_resource_of_moved_queue()
+    }
+
+    /// cdkd does not know the handler of the simulation, so its delete may lose data.
+    fn deletes_custom_resource(&self) -> bool {
+        self.going().any(|id| is_custom(&self.scene.before.resources[&id].type_name))
     }
 
     /// Whether the app, the input or another stack justifies an error code.

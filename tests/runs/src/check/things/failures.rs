@@ -3,6 +3,8 @@
 //! A run without injected faults has to succeed, even after a failed run, unless CloudFormation would refuse the
 //! template too. A typical good reason is a name that another resource already has.
 
+use cdkd_core::resource_types::holds_data;
+use cdkd_core::schema::is_custom;
 use serde_json::{Value, json};
 
 use super::ledger::{Entry, Ledger};
@@ -36,7 +38,7 @@ impl Ledger {
         match (text(error, "code"), text(&error["details"], "awsCode")) {
             ("StackHasActiveImportsError", _) => !report.imported.is_empty(),
             ("CustomNamedResourceReplacement", _) | (_, "NotUpdatable") => is_named,
-            ("DataLossRefused", _) => self.changes_type(report, logical_id),
+            ("DataLossRefused", _) => self.may_lose_data(report, logical_id),
             // CloudFormation cannot update a stack whose delete has failed, and only the user may give up its resource.
             (_, "ValidationError") => {
                 text(error, "message").contains("DELETE_FAILED")
@@ -51,14 +53,13 @@ impl Ledger {
         }
     }
 
-    /// Whether the template gives another type to the logical id of a thing that the stack has.
-    fn changes_type(&self, report: &Report, logical_id: &str) -> bool {
-        let Some(new_type) = report.template["Resources"][logical_id]["Type"].as_str() else { return false };
-
+    /// Whether the stack has had a thing with data under this logical id, and the template removes or changes it.
+    fn may_lose_data(&self, report: &Report, logical_id: &str) -> bool {
         self.entries.values().any(|entry| {
-            entry.owner == Some(report.stack)
-                && entry.origin["Resources"][logical_id]["Type"] == entry.type_name
-                && entry.type_name != new_type
+            let declared = &entry.origin["Resources"][logical_id];
+            let is_of_stack = entry.owner.or(entry.former_owner) == Some(report.stack);
+            let has_data = holds_data(&entry.type_name) || is_custom(&entry.type_name);
+            is_of_stack && declared["Type"] == entry.type_name && has_data
         })
     }
 

@@ -30,7 +30,6 @@ use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::manifests::tree::Assembly;
 use cdkd_core::assembly::stacks::bundling::{stacks_to_deploy, with_dependencies, wrongly_skipped};
-use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{AssemblyReader, Request};
 
 use self::cli::{CliCommand, IGNORE_ERRORS};
@@ -79,7 +78,7 @@ impl Synthesis<'_> {
         };
 
         self.terminal.note(&format!("synthesizing {}", source.display()));
-        if app.stacks.is_empty() && !self.all {
+        if app.stacks.is_empty() && !self.all && !self.has_stages_on_disk() {
             // The user has named no stack, so a plain `cdk synth` bundles and validates everything.
             self.synthesize(&[])?;
             return Ok(Bundled::All);
@@ -100,6 +99,14 @@ impl Synthesis<'_> {
         } else {
             Err(bundling_error)
         }
+    }
+
+    /// Whether the last synthesis has made stacks that a command without names leaves out.
+    fn has_stages_on_disk(&self) -> bool {
+        self.runner
+            .app
+            .all_stacks()
+            .is_ok_and(|assembly| patterns::top_level(&assembly).len() < assembly.stacks.len())
     }
 
     /// Guesses the stacks from the assembly of the last synthesis. If there is no assembly, the arguments are
@@ -124,15 +131,11 @@ impl Synthesis<'_> {
     /// Returns the paths of the stacks' asset manifests, or `None` if the assembly is a zip or is unreadable. The run
     /// in AWS reports an unreadable assembly.
     pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
-        // For example, `Api` imports an export of `Data`, and only `Api` is selected. If the export is not deployed
-        // yet, the run in AWS adds `Data`. Only the run knows which exports are deployed, so `Data` is always bundled.
-        let with_all_exporters = &Request { exporters: Exporters::All, ..request.clone() };
-
         if let Bundled::Only(bundled_paths) = bundled {
-            self.bundle_the_rest(bundled_paths, with_all_exporters)?;
+            self.bundle_the_rest(bundled_paths, request)?;
             self.validate(request)?;
         }
-        Ok(self.asset_manifests(with_all_exporters))
+        Ok(self.asset_manifests(request))
     }
 
     /// Fails if an annotation or a validation plugin reports an error for the selected stacks. The CLI has not
@@ -236,10 +239,10 @@ impl Synthesis<'_> {
     /// comes from the assembly on disk, which may be left from an earlier command.
     fn selected_on_disk(&self) -> Result<Paths> {
         let assembly = self.runner.app.all_stacks()?;
-        let named = if self.all {
+        let named = if self.all || self.runner.app.stacks.is_empty() {
             patterns::top_level(&assembly)
         } else {
-            patterns::matches(&assembly, &self.runner.app.stacks, Wildcards::AlsoNames)?.stacks
+            patterns::matches(&assembly, &self.runner.app.stacks, Wildcards::OnlyPaths)?.stacks
         };
         let selected = if self.exclusively { named } else { with_dependencies(&assembly, named) };
         Ok(construct_paths(&assembly, &selected))

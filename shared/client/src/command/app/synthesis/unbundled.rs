@@ -9,7 +9,7 @@ use std::path::Path;
 use cdkd_client::{Error, Result};
 use cdkd_core::assembly::Request;
 use cdkd_core::assembly::stacks::bundling::{PartialBundling, partial_bundling};
-use cdkd_core::references::abridged;
+use cdkd_core::text::abridged;
 use cdkd_core::{Code, NextCommand};
 
 use crate::app::App;

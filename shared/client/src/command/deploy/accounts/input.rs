@@ -5,6 +5,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::input::ALL_STACKS;
 use cdkd_core::assembly::stacks::accounts::AccountRun;
+use cdkd_core::assembly::stacks::glob::is_glob;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use serde_json::{Map, Value};
 
@@ -14,10 +15,9 @@ pub(super) fn input_for_account(run: &AccountRun, whole_input: &StartDeploy) -> 
         |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_in_key(key)));
     let mut input = whole_input.clone();
     input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
-    // `cdkdctl` has selected the stacks already, so the run usually must add none. The exception is `adds_exporters`.
-    // For example, `Api` imports an export of the unselected stack `Data`. Only the run can see whether that export is
-    // deployed, and it adds `Data` if not.
-    input.options.exclusively = !run.adds_exporters;
+    // `cdkdctl` has selected the stacks already. But only the run can see whether an export of an unselected stack is
+    // deployed, and with `exclusively` it does not look for such stacks.
+    input.options.exclusively = !run.checks_exporters;
     keep_own_stacks(&mut input.parameters);
     if let Some(Adoption::Resources(resources)) = &mut input.adopt {
         keep_own_stacks(resources);
@@ -37,7 +37,7 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     }
     // A name without `.` or `/` is a bare logical id. Each run sees only its own stacks, so none would notice that a
     // stack in another account has the same logical id.
-    if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/'])) {
+    if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/']) && !is_glob(name)) {
         let message = format!(
             "`--allow-data-loss {id}` is ambiguous, because several accounts may have a resource with this logical id"
         );

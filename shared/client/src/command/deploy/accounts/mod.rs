@@ -25,7 +25,6 @@ use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun};
 use cdkd_core::input::execution::DeployRequest;
 use cdkd_core::name::Account;
 use cdkd_core::render::result::view;
-use cdkd_core::stack_plan::view::StackView;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::{Value, json};
 
@@ -233,17 +232,6 @@ fn explain_included_stacks(run: &AccountRun, result: &mut Value) {
         {
             let notice = format!("stack `{}` is included: other stacks depend on it", stack.display_name);
             notices.push(json!(notice));
-        }
-        let is_plan_of_stack = |plan: &&mut Value| {
-            let plan: StackView = view(plan);
-            plan.stack == stack.key.stack.as_str() && plan.region == stack.key.region.as_str()
-        };
-        // `unnamed_stage` is the CDK stage of the stack if the user has named no stack in it. The plan shows that.
-        let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_plan_of_stack);
-        if let Some(plan) = plan
-            && let Some(stage) = &stack.unnamed_stage
-        {
-            plan["unnamedStage"] = json!(stage);
         }
     }
 }

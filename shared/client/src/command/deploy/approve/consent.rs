@@ -11,6 +11,7 @@ use cdkd_core::render::plan::without_moves;
 use cdkd_core::stack_plan::view::approval;
 use cdkd_core::{Code, NextCommand};
 
+use super::proposal::Proposal;
 use super::{Approver, needs_recent_installation};
 use crate::deploy::request::Request;
 use crate::deploy::saved_plans;
@@ -83,7 +84,13 @@ pub(super) enum Consent {
 impl Approver {
     /// Decides whether a plan may be deployed, and asks the user if that is needed and possible. Fails if it may not.
     /// The plan is shown only before a question or a refusal.
-    fn approve(self, planned: &Ended, earlier: EarlierEvents<'_>, terminal: &Terminal) -> Result<Consent> {
+    fn approve(
+        self,
+        proposal: &Proposal,
+        earlier: EarlierEvents<'_>,
+        terminal: &Terminal,
+    ) -> Result<Consent> {
+        let planned = &proposal.planned;
         let show_plan = || terminal.announce_plan(&planned.plan_to_approve(terminal));
         let (predictions, certain_refusals): (Vec<_>, Vec<_>) =
             planned.refusals().into_iter().partition(is_prediction);
@@ -106,13 +113,16 @@ impl Approver {
         // With that rule, a person is asked even after `--require-approval never`, for which `may_ask` is false.
         let is_person_available = saved_plan_reason.is_some() || self.may_ask(terminal);
         if !is_person_available {
-            let Some(reason) = self.reason_to_refuse_unasked(planned) else { return Ok(Consent::NotNeeded) };
+            let Some(reason) = approval::reason(planned.stack_plans(), self.level_without_question()) else {
+                return Ok(Consent::NotNeeded);
+            };
             show_plan();
             return Err(approval_required(&reason, planned.plan_id()));
         }
 
         // From here on, a person can answer. The plan is deployed without a question if there is no reason to ask.
-        let mut concerns = approval::concerns(planned.stack_plans(), self.approval);
+        let mut concerns = proposal.concerns.clone();
+        concerns.extend(approval::concerns(planned.stack_plans(), self.approval));
         concerns.extend(saved_plan_reason);
         if !predictions.is_empty() {
             concerns.push(approval::PREDICTED_REFUSAL.to_owned());
@@ -131,15 +141,6 @@ impl Approver {
         if terminal.confirm("Deploy it?")? { Ok(Consent::Confirmed) } else { Err(not_approved()) }
     }
 
-    /// Returns why a plan needs an approval when nobody is asked, or `None` if it needs none.
-    fn reason_to_refuse_unasked(self, planned: &Ended) -> Option<String> {
-        if self.has_no_approval_setting() {
-            approval::change_of_owner(planned.stack_plans())
-        } else {
-            approval::reason(planned.stack_plans(), self.level_without_question())
-        }
-    }
-
     /// Makes a plan, gets it approved, and returns it.
     ///
     /// If the user has renamed a construct, the plan recreates its resources and offers to move them instead. A second
@@ -154,31 +155,32 @@ impl Approver {
         // This terminal hides the id of the dry run unless it fails, so that the command shows only the id of the
         // deploy.
         let planning_terminal = &terminal.for_tentative_run();
-        let planned = request.plan(planning_terminal).await?.succeeded()?;
-        check_installation_is_recent_enough(&planned, &request.input)?;
+        let may_ask = self.may_ask(terminal);
+        let proposal = Box::pin(Proposal::plan(request, may_ask, planning_terminal)).await?;
+        check_installation_is_recent_enough(&proposal.planned, &request.input)?;
 
-        if offers_moves(&planned) && self.may_ask(terminal) {
+        if offers_moves(&proposal.planned) && may_ask {
             let moves_as_given = request.input.move_resources.clone();
             request.input.move_resources.get_or_insert_default().auto = true;
-            let with_moves = request.plan(planning_terminal).await?.succeeded()?;
+            let with_moves = Box::pin(Proposal::plan(request, may_ask, planning_terminal)).await?;
 
             let cannot_move =
-                with_moves.refusals().iter().any(|refusal| refusal.code == Code::CannotMove.name());
+                with_moves.planned.refusals().iter().any(|refusal| refusal.code == Code::CannotMove.name());
             if !cannot_move {
-                let offer = EarlierEvents { moves: Moves::Offered { without: &planned }, ..earlier };
+                let offer = EarlierEvents { moves: Moves::Offered { without: &proposal.planned }, ..earlier };
                 let consent = self.approve(&with_moves, offer, terminal)?;
                 if consent != Consent::WithoutMoves {
-                    return Ok((with_moves, consent));
+                    return Ok((with_moves.planned, consent));
                 }
                 request.input.move_resources = moves_as_given;
-                return Ok((planned, Consent::Confirmed));
+                return Ok((proposal.planned, Consent::Confirmed));
             }
             earlier.moves = Moves::Impossible;
             request.input.move_resources = moves_as_given;
         }
 
-        let consent = self.approve(&planned, earlier, terminal)?;
-        Ok((planned, consent))
+        let consent = self.approve(&proposal, earlier, terminal)?;
+        Ok((proposal.planned, consent))
     }
 }
 
@@ -218,7 +220,7 @@ fn ask_about_moves(
     concerns: &[String],
     terminal: &Terminal,
 ) -> Result<Consent> {
-    // Recreating is no choice if that plan would be refused, for example because it loses the data of a table.
+    // Recreating is no choice if that plan would be refused, for example under `--refuse-data-loss`.
     let can_recreate = plan_without_moves.refusals().iter().all(is_prediction);
     if can_recreate {
         terminal.announce_plan(&format!(

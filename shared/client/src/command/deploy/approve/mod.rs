@@ -8,6 +8,7 @@
 //!
 //! The parts are:
 //!
+//! - `proposal` makes a plan with the consents that the answer "yes" would give.
 //! - `consent` decides whether one plan may be deployed, and asks the user.
 //! - `replanning` deploys the approved plan, and plans again if it is outdated.
 //!
@@ -15,6 +16,7 @@
 //! each stack.
 
 mod consent;
+mod proposal;
 mod replanning;
 
 use cdkd_client::{Error, Result};
@@ -24,7 +26,6 @@ use cdkd_core::input::options::{Approval, OnDataLoss};
 use cdkd_core::run::documents::result::{Outcome, StackResult};
 use serde_json::json;
 
-pub use self::replanning::deploy_plan;
 use self::replanning::plan_and_deploy;
 use crate::deploy::request::Request;
 use crate::deploy::saved_plans;
@@ -69,8 +70,6 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     let guarded_input = approver.guarded_input(request, terminal);
     let ended = Box::pin(request.deploy_guarded(guarded_input, first_run_terminal)).await?;
 
-    // The run had guards if it could stop for a question, or had to refuse something by itself.
-    let is_guarded = approver.may_ask(terminal) || has_guards(request, approver);
     match &ended.error {
         // A guard has stopped the run before any change. The plan is shown, and then confirmed or refused.
         Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
@@ -78,7 +77,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         }
         // For example, the run has deployed `Data`, whose new outputs make `Api` do more than the checked plan allows.
         // A run that waits in line is not retried, because it would lose its place.
-        Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
+        Some(error) if error.is(Code::PlanOutdated) && !request.waits_in_line() => {
             terminal.announce(show::summary(&ended.view, terminal).trim_end());
             terminal.note(&error.message);
             Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
@@ -87,8 +86,8 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     }
 }
 
-/// Whether the run has to enforce something even if nobody is asked, such as an approval level or the refusal of data
-/// loss.
+/// Whether the run has to enforce something even if nobody is asked, such as an approval level or
+/// `--refuse-data-loss`.
 fn has_guards(request: &Request, approver: Approver) -> bool {
     approver.level_without_question() != Approval::Never || needs_recent_installation(&request.input)
 }
@@ -118,7 +117,8 @@ async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Ter
 
 /// Whether a run was refused for what its plan would do, so that the user needs to see that plan.
 pub fn is_explained_by_plan(error: &Error) -> bool {
-    error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
+    let codes = [Code::ApprovalRequired, Code::DataLossRefused, Code::OlderCommit];
+    codes.into_iter().any(|code| error.is(code)) || saved_plans::is_demanded_by(error)
 }
 
 impl Approver {
@@ -133,16 +133,9 @@ impl Approver {
         terminal.can_ask() && !self.has_yes_flag && self.approval != Some(Approval::Never)
     }
 
-    /// Whether the user has given neither an approval level nor `--yes`. If nobody can be asked, the deploy is then
-    /// refused only if it would take a stack from the app that owns it, as when two apps both have a stack `Api`.
-    const fn has_no_approval_setting(self) -> bool {
-        self.approval.is_none() && !self.has_yes_flag
-    }
-
     /// Returns the input of a run that refuses by itself whatever would need an approval.
     fn guarded_input(self, request: &Request, terminal: &Terminal) -> DeployRequest {
         let mut input = request.whole_input();
-        input.keep_owners = self.has_no_approval_setting();
         input.start.options.require_approval = self.level_without_question();
 
         if self.may_ask(terminal) {
@@ -150,11 +143,6 @@ impl Approver {
             // resources.
             input.stop_to_ask = true;
             input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
-            // For a run that waits in line, `has_to_plan_first` has not checked that the installation knows
-            // `stopToAsk`. An older installation would ignore that field, so data loss is refused explicitly.
-            if request.waits_in_line() {
-                input.start.options.on_data_loss = OnDataLoss::Refuse;
-            }
         }
         input
     }

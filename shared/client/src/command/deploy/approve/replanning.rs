@@ -94,7 +94,7 @@ pub(super) async fn plan_and_deploy(
 }
 
 /// Deploys the saved plan with this id, and leaves the input of the request as it was.
-pub async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
+async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
     let input_for_plan = input_for_plan(&request.input, id);
     let original_input = std::mem::replace(&mut request.input, input_for_plan);
     let ended = request.deploy(terminal).await;

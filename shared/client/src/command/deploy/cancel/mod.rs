@@ -61,6 +61,14 @@ impl Cancel {
         // Without a target, the only run in progress was chosen, and that may not be the one that the user means.
         let is_started_by_other = run.started_by != show::caller_name(&client.caller);
         let asks_first = self.target.is_none() && is_started_by_other && terminal.can_ask();
+        if self.target.is_none() && is_started_by_other && !asks_first && config.app().is_ok() {
+            let message = format!(
+                "someone else has started {}, which may be for another app than the one in this folder",
+                run.describe()
+            );
+            return Err(Error::with_code(Code::NotConfirmed, message)
+                .hint(format!("name its stack, or run {}", NextCommand::cancel(run.short_name()))));
+        }
         if asks_first
             && !terminal.confirm(&format!("Cancel {}, which someone else started?", run.describe()))?
         {

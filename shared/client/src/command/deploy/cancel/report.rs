@@ -4,10 +4,10 @@
 //! them.
 
 use cdkd_client::{Client, Execution, Machine, Result};
-use cdkd_core::references::abridged;
 use cdkd_core::run::cancellation;
 use cdkd_core::run::documents::result::{Outcome, StackSummary};
 use cdkd_core::run::rollback::way_back::WayBack;
+use cdkd_core::text::abridged;
 use serde_json::json;
 
 use super::active_run::ActiveRun;

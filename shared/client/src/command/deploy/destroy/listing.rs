@@ -8,8 +8,7 @@ use cdkd_core::Code;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{RecordKey, StackName};
 use cdkd_core::render::plan::security;
-use cdkd_core::resource_types::holds_data;
-use cdkd_core::stack_plan::removal::losses::is_emptying_companion;
+use cdkd_core::stack_plan::removal::losses::delete_loses_data;
 use cdkd_core::stack_plan::view::{ViewContext, view};
 use cdkd_core::stack_plan::{self, Retained};
 use cdkd_core::state::Record;
@@ -248,5 +247,5 @@ impl Destroy {
 
 /// Whether a resource holds data, or is a custom resource that may delete the data of another one.
 fn has_data(resource: &DeployedResource) -> bool {
-    holds_data(resource.state.type_name()) || is_emptying_companion(&resource.state)
+    delete_loses_data(&resource.state)
 }

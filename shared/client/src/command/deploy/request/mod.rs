@@ -17,8 +17,7 @@ use std::collections::BTreeMap;
 use cdkd_client::{Assembly, Client, Error, Machine, Result};
 use cdkd_core::address::StackPath;
 use cdkd_core::assembly::input::StackValues;
-use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun, Accounts};
-use cdkd_core::assembly::stacks::select::Exporters;
+use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun, Accounts, StageOrder};
 use cdkd_core::input::execution::{DeployRequest, StartDeploy};
 use cdkd_core::{Code, NextCommand, assembly};
 use serde_json::{Value, json};
@@ -40,8 +39,7 @@ const PLAN_UPLOAD_PREFIX: &str = "plans/";
 /// A run that is ready to start.
 pub struct Request {
     pub client: Client,
-    /// The run's input, except for `no_early_creates` and `import_existing_resources`, which `whole_input` adds. A new
-    /// field in `StartDeploy` would break programs that use the client library.
+    /// The run's input, except for `no_early_creates` and `import_existing_resources`, which `whole_input` adds.
     pub input: StartDeploy,
     /// Whether new stacks create nothing before the stacks that they depend on have ended.
     pub no_early_creates: bool,
@@ -102,7 +100,6 @@ pub fn selection_request(input: &StartDeploy, client: &Client) -> Result<assembl
         account: client.account.parse()?,
         parameters: StackValues::read("parameters", &input.parameters)?,
         publish_only: input.options.publish_only,
-        exporters: Exporters::NONE,
     })
 }
 
@@ -127,7 +124,9 @@ impl Request {
     fn accounts(&self) -> Result<Option<Accounts>> {
         let Some(app) = &self.app else { return Ok(None) };
         let request = selection_request(&self.input, &self.client)?;
-        Ok(app.accounts(self.zip(), &request))
+        let has_concurrency = self.input.options.stack_concurrency.is_some();
+        let stage_order = if has_concurrency { StageOrder::Parallel } else { StageOrder::OneAfterTheOther };
+        Ok(app.accounts(self.zip(), &request, stage_order))
     }
 
     /// Returns the content of the assembly, if it is a zip that is not uploaded yet.
@@ -248,30 +247,14 @@ impl Request {
     /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) with guards added. For example,
     /// with the approval level `destructive` as a guard, the run fails before any change if its plan is destructive.
     pub async fn deploy_guarded(&mut self, mut input: DeployRequest, terminal: &Terminal) -> Result<Ended> {
-        let mut ended = if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
-            Box::pin(installations.deploy_guarded(&self.account_runs, &input, upload, terminal)).await?
-        } else {
-            Box::pin(self.upload(terminal)).await?;
-            // The caller may have copied `input` before the upload, which has only now given the assembly an address.
-            input.start.assembly.clone_from(&self.input.assembly);
-            let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
-            follow(&self.client, &execution, terminal).await?
-        };
-
-        hide_warnings_about_unknown_guards(&mut ended);
-        Ok(ended)
+        if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
+            return Box::pin(installations.deploy_guarded(&self.account_runs, &input, upload, terminal))
+                .await;
+        }
+        Box::pin(self.upload(terminal)).await?;
+        // The caller may have copied `input` before the upload, which has only now given the assembly an address.
+        input.start.assembly.clone_from(&self.input.assembly);
+        let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
+        follow(&self.client, &execution, terminal).await
     }
-}
-
-/// Removes the warnings of an older installation that does not know the input fields `keepOwners` and `stopToAsk`.
-/// `cdkdctl` adds these guards itself, so the user would be warned of fields that the user has never written.
-fn hide_warnings_about_unknown_guards(ended: &mut Ended) {
-    ended.view.warnings.retain(|warning| !is_about_unknown_guard(warning));
-    if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {
-        warnings.retain(|warning| !warning.as_str().is_some_and(is_about_unknown_guard));
-    }
-}
-
-fn is_about_unknown_guard(warning: &str) -> bool {
-    warning.contains("unknown field `keepOwners`") || warning.contains("unknown field `stopToAsk`")
 }

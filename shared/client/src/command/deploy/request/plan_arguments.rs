@@ -58,12 +58,19 @@ pub struct PlanArguments {
     /// The same as `--recreate`, which calls the service directly where cdkd can
     #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "recreate_via_cc_api")]
     recreate_via_sdk_provider: Vec<String>,
-    /// Refuses to delete stateful resources, or to replace them with empty ones
+    /// Refuses a loss of data even where a prompt or the expiry of a stack would allow it, and that of logs
     #[arg(long)]
     refuse_data_loss: bool,
-    /// Allows data loss for this resource, and refuses it for all others
+    /// Gives up the data of this resource, or of all that match a pattern such as `Dev/**`; adds to `allowDataLoss` in
+    /// `cdk.json`
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     allow_data_loss: Vec<String>,
+    /// Deploys a Git commit that is older than the live one
+    #[arg(long)]
+    allow_older_commit: bool,
+    /// Takes this stack from the app that owns it
+    #[arg(long, value_name = "STACK")]
+    take_over: Vec<String>,
     /// Looks for imported exports and outputs only in cdkd's stacks, and not also in CloudFormation
     #[arg(long)]
     no_cfn_fallback: bool,
@@ -155,6 +162,8 @@ impl PlanArguments {
                 Some(name) => Some(name.clone()),
                 None => app.name()?,
             };
+            request.input.keep_owners = request.input.app_name.is_none();
+            request.input.allow_data_loss.extend(app.allowed_data_loss()?);
         }
         Ok(request)
     }
@@ -168,6 +177,8 @@ impl PlanArguments {
             recreate: [&self.recreate[..], &self.recreate_via_cc_api, &self.recreate_via_sdk_provider]
                 .concat(),
             allow_data_loss: self.allow_data_loss.clone(),
+            allow_older_commit: self.allow_older_commit,
+            take_over: self.take_over.clone(),
             stack_tags: self.tags.iter().filter(|(key, _)| !key.is_empty()).cloned().collect(),
             notification_arns: self.notification_arns.clone(),
             prune: self.prune,
@@ -248,7 +259,7 @@ impl PlanArguments {
     }
 
     const fn on_data_loss(&self) -> OnDataLoss {
-        if self.refuse_data_loss { OnDataLoss::Refuse } else { OnDataLoss::Allow }
+        if self.refuse_data_loss { OnDataLoss::Refuse } else { OnDataLoss::Guard }
     }
 
     /// Returns the request that deploys the saved plan `id`. Fails if an argument is given that the plan has decided.
@@ -256,13 +267,15 @@ impl PlanArguments {
         let mut input = StartDeploy {
             plan_id: Some(id),
             allow_data_loss: self.allow_data_loss.clone(),
+            allow_older_commit: self.allow_older_commit,
             ..StartDeploy::default()
         };
         input.options.on_data_loss = self.on_data_loss();
-        // Any argument besides these three must have its default, because the saved plan has already decided it.
+        // Any argument besides these must have its default, because the saved plan has already decided it.
         let only_allowed_arguments = Self {
             refuse_data_loss: self.refuse_data_loss,
             allow_data_loss: self.allow_data_loss.clone(),
+            allow_older_commit: self.allow_older_commit,
             role_path: self.role_path.clone(),
             ..Self::default()
         };

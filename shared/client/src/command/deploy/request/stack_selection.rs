@@ -72,9 +72,9 @@ impl StackSelection {
 
         let began = Instant::now();
         // Three things run in parallel: the sign-in, the lookup of the Git commit, and the first synthesis.
-        let (first_synthesis, commit) = thread::scope(|scope| {
+        let (first_synthesis, checkout) = thread::scope(|scope| {
             scope.spawn(|| signed_in.get_or_init(|| sign_in_beside_app(config)));
-            let commit_lookup = scope.spawn(|| app.commit());
+            let commit_lookup = scope.spawn(|| app.git()?.checkout());
             (synthesis.begin(), commit_lookup.join().unwrap_or_default())
         });
         let bundled_so_far = first_synthesis?;
@@ -85,7 +85,7 @@ impl StackSelection {
         announce(&client, config, terminal);
 
         if !input.options.publish_only {
-            input.commit = commit;
+            (input.commit, input.git) = checkout.unzip();
         }
         input.stacks = self.stacks(&app, zip.as_deref(), &client, terminal)?;
         input.region.clone_from(&config.region);

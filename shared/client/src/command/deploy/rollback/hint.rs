@@ -4,9 +4,9 @@
 use cdkd_client::{Client, Error};
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::StartDeploy;
-use cdkd_core::references::abridged;
 use cdkd_core::run::rollback::request::WiderRollback;
 use cdkd_core::run::rollback::target::NamedStacks;
+use cdkd_core::text::abridged;
 use cdkd_core::{Code, NextCommand};
 use serde_json::json;
 

@@ -17,6 +17,7 @@ mod target;
 use std::path::Path;
 
 use cdkd_client::{Client, Result};
+use cdkd_core::assembly::stacks::glob::is_glob;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::name::RecordKey;
@@ -48,7 +49,7 @@ pub struct Rollback {
     /// The app whose last deploy is rolled back; defaults to `appName` in `cdk.json`, then to the app in this folder. Without an
     /// app, your own last deploy is rolled back
     #[arg(long, value_name = "NAME")]
-    app_name: Option<String>,
+    pub app_name: Option<String>,
     /// A value for a parameter, overriding the value of the earlier deploy
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
@@ -66,13 +67,14 @@ pub struct Rollback {
     /// to destructive without one
     #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     require_approval: Option<Approval>,
-    /// Approves all changes
+    /// Approves the changes without a prompt. It gives up no data. Without a terminal, only this or `--to` undoes a deploy
+    /// that has succeeded
     #[arg(long, short)]
     yes: bool,
-    /// Refuses to delete stateful resources, or to replace them with empty ones
+    /// Refuses a loss of data even where a prompt or the expiry of a stack would allow it, and that of logs
     #[arg(long)]
     refuse_data_loss: bool,
-    /// Allows data loss for this resource, and refuses it for all others
+    /// Gives up the data of this resource, or of all that match a pattern such as `Dev/**`
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     allow_data_loss: Vec<String>,
     /// Also deploys the stacks that import or read a changed value, even stacks of other apps
@@ -95,6 +97,9 @@ impl Rollback {
         let deployed = Deployed { client: &client, config, terminal };
 
         let mut input = self.input(deployed.names().await?)?;
+        // In `deploy || rollback`, the deploy may have been refused, so that the last deploy is a good one.
+        let is_asked_for = self.yes || self.to.is_some() || terminal.can_ask();
+        input.only_if_failed = !is_asked_for && !self.dry_run && !config.print;
         if self.stacks.is_empty() {
             self.select_deploy_without_stack_names(&mut input, deployed).await?;
         }
@@ -126,10 +131,16 @@ impl Rollback {
 
     /// Returns the input of the run, from the flags and the named stacks.
     fn input(&self, named: region_runs::NamedStacks) -> Result<StartDeploy> {
+        let settings = Settings::read_folder(Path::new("."))?;
         let app_name = match &self.app_name {
             Some(name) => Some(name.clone()),
-            None => Settings::read_folder(Path::new("."))?.app_name()?,
+            None => settings.app_name()?,
         };
+        // A name in `cdk.json` has given up the resource that a deploy replaced, and not the one that has that name now.
+        let mut allow_data_loss = settings.allowed_data_loss()?;
+        allow_data_loss.retain(|name| is_glob(name));
+        allow_data_loss.extend(self.allow_data_loss.clone());
+
         let mut input = StartDeploy {
             rollback_to: Some(self.to.clone().unwrap_or_else(|| PREVIOUS.to_owned())),
             app_name,
@@ -138,7 +149,7 @@ impl Rollback {
             parameters: by_name(&self.parameters),
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
             move_resources: moves::read(&self.moves)?,
-            allow_data_loss: self.allow_data_loss.clone(),
+            allow_data_loss,
             ..StartDeploy::default()
         };
         let options = &mut input.options;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use cdkd_client::{DeployedStack, ExpiredStack, StackState};
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::abridged;
 use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::run::rollback::live::PartialDeploy;
+use cdkd_core::text::abridged;
 
 use super::Details;
 use crate::screen::show;

@@ -4,14 +4,14 @@
 //! side effects, [`question`] repeats the risky ones, and [`refuse`] reports the *obstacles* that prevent the release.
 
 use cdkd_client::{Client, Error, Result};
-use cdkd_core::NextCommand;
-use cdkd_core::next_command::split_words;
 use cdkd_core::release::{
     ACCEPTED_BY, AddedStatements, Deployed, Effects, HandBack, RecreatedResource, import_may_write,
 };
-use cdkd_core::resource_types::{SecondCreate, second_create};
+use cdkd_core::resource_types::is_second_create_harmless;
 use cdkd_core::schema::{is_custom, is_expanded};
 use cdkd_core::text::{one_line, several};
+
+use crate::screen::typed_command;
 
 /// The side effects of releasing one stack or nested stack.
 pub struct Summary<'p> {
@@ -32,9 +32,7 @@ impl<'p> Summary<'p> {
             // in the state record counts as risky.
             risky_custom_resources.retain(|resource| {
                 let state = record.view(&resource.logical_id);
-                state.is_none_or(|state| {
-                    second_create(state.type_name(), state.properties()) != SecondCreate::Harmless
-                })
+                state.is_none_or(|state| !is_second_create_harmless(state.type_name(), state.properties()))
             });
         }
         Ok(Self { plan, effects: Effects::from_template(&plan.template), risky_custom_resources })
@@ -204,7 +202,7 @@ pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
         return Err(error);
     }
 
-    let command = command_with(&accepting_flags);
+    let command = typed_command::with_flags(&accepting_flags.join(" "));
     let hint = if is_only_one_obstacle {
         format!("{}; with that flag, the command is {command}", error.hint.as_deref().unwrap_or_default())
     } else if has_obstacle_without_flag {
@@ -213,16 +211,4 @@ pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
         format!("fix these problems, or accept all of them with {command}")
     };
     Err(error.hint(hint))
-}
-
-/// Returns the command as it was typed, with more flags.
-fn command_with(flags: &[String]) -> NextCommand {
-    let mut words: Vec<String> =
-        std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-
-    // The flags go before a `--`, after which they would be read as stacks. Their values are already quoted for a
-    // shell, so `split_words` turns them back into plain words.
-    let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    words.splice(end_of_flags..end_of_flags, split_words(&flags.join(" ")));
-    NextCommand::as_typed(words.iter().map(String::as_str))
 }

@@ -60,7 +60,8 @@ impl Ended {
 
     /// Returns the errors with which a real deploy of this plan would be refused.
     pub fn refusals(&self) -> Vec<Cause> {
-        self.view.output.refusals.clone()
+        let ResultView { refusals, output, .. } = &self.view;
+        if refusals.is_empty() { output.refusals.clone() } else { refusals.clone() }
     }
 
     /// Returns what is printed beside the plans: notices, warnings, the number of refusals, and the plan id.

@@ -3,15 +3,18 @@
 use std::sync::atomic::Ordering;
 
 use cdkd_client::Error;
+use cdkd_core::error::Cause;
 use cdkd_core::{Code, NextCommand};
 
 use super::{Color, Terminal, print_to_standard_error};
+use crate::screen::typed_command::complete_hint;
 
 impl Terminal {
     /// Prints an error to the standard error.
     pub fn show_error(&self, error: &Error) {
         self.clear();
-        print_to_standard_error(&self.progress_style.render(&self.format_error(error)));
+        let completed = Cause { hint: complete_hint(error), ..Cause::clone(error) }.into();
+        print_to_standard_error(&self.progress_style.render(&self.format_error(&completed)));
     }
 
     /// Prints the error of a run as a result of the command.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_client::{Client, Installation};
-use cdkd_core::references::abridged;
+use cdkd_core::text::abridged;
 
 use crate::screen::terminal::Terminal;
 

@@ -76,7 +76,7 @@ impl Workbench<'_> {
             .zip(compression_level)
             .map_err(|error| Error::with_code(Code::Unexpected, error.to_string()))?;
         let assembly = self.client.upload_zip(zip).await?;
-        self.client.start(Machine::Deploy, &json!({ "assembly": assembly })).await
+        self.client.start(Machine::Deploy, &json!({ "assembly": assembly, "allowDataLoss": ["**"] })).await
     }
 
     /// Deploys a template with cdkd, and returns the output of the run.

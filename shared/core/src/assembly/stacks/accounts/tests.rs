@@ -44,7 +44,6 @@ fn runs(
         account: account('1'),
         parameters: StackValues::default(),
         publish_only: false,
-        exporters: crate::assembly::stacks::select::Exporters::All,
     };
     let line = |run: &AccountRun| {
         let stacks = run.stacks.iter().map(|stack| stack.display_name.clone());
@@ -53,7 +52,7 @@ fn runs(
             .collect::<Vec<_>>()
             .join(" ")
     };
-    let split = split(&assembly, &request, &document);
+    let split = split(&assembly, &request, StageOrder::Parallel, &document);
     split.map(|split| Ok((split.runs?.iter().map(line).collect(), split.requires_other_accounts))).transpose()
 }
 

@@ -1,25 +1,38 @@
-//! Adds the stacks whose exports a selected stack imports by name, although no manifest declares that dependency
-//! (requirement E13). Start with `include_exporters`.
+//! Finds the unselected stacks whose exports a selected stack imports by name, although no manifest declares that dependency
+//! (requirement E13). They do not join the run, because it would then ship all of their changes. Start with `find_expected_exports`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{AppExport, StackSelector, add_notice};
-use crate::error::Result;
+use super::{AppExport, StackSelector};
+use crate::assembly::stacks::selection::MAX_LISTED;
+use crate::error::{Code, Error};
 use crate::name::Region;
+use crate::next_command::NextCommand;
+use crate::text::abridged;
+
+/// The detail of an error with the names and patterns of the stacks with which the command would pass.
+pub const STACKS_TO_NAME: &str = "stacksToName";
+
+/// Returns the refusal of a deploy that needs exports which only unselected stacks of its app can provide.
+/// `stacks_to_name` are the stacks of the input together with these.
+pub fn missing_exports_error(missing: &BTreeSet<AppExport>, stacks_to_name: &[String]) -> Error {
+    let exports: Vec<String> =
+        missing.iter().map(|export| format!("`{}` of {}", export.name, export.producer)).collect();
+    let message = format!(
+        "the selected stacks need exports that are not deployed yet, from stacks that are not selected: {}",
+        abridged(&exports, MAX_LISTED, ", ")
+    );
+    let command = NextCommand::deploy().with_app_arguments(stacks_to_name.iter().map(String::as_str));
+    Error::new(Code::ExportNotFound, message)
+        .hint(format!("to deploy those stacks too, with all of their changes, run {command}"))
+        .detail(STACKS_TO_NAME, stacks_to_name)
+}
 
 /// An import of a selected stack that no other selected stack exports.
 struct UnresolvedImport<'a> {
     consumer: usize,
     region: Region,
     export: &'a str,
-}
-
-/// What to do about the unresolved imports. An exporter is either added to the selection, or its export has to exist already.
-#[derive(Default)]
-struct ExporterChoice {
-    stacks_to_add: BTreeSet<usize>,
-    expected_exports: BTreeSet<AppExport>,
-    notices: Vec<String>,
 }
 
 impl StackSelector {
@@ -47,61 +60,22 @@ impl StackSelector {
         candidates
     }
 
-    /// Adds the [`Exporters`](super::Exporters) of what the selected stacks import, and the stacks on which those
-    /// depend. Returns whether it added any exporter. If so, the templates of the added stacks have to be
-    /// read, and this function has to be called again.
-    ///
-    /// Fails with `AmbiguousStack` if two selected stacks have the same name and region, and with
-    /// `InvalidAssembly` if a name or region is not valid.
-    pub(crate) fn include_exporters(&mut self) -> Result<bool> {
-        if self.request.exclusively {
-            return Ok(false);
-        }
-
-        let choice = self.choose_exporters();
-        let has_added_any = !choice.stacks_to_add.is_empty();
-        self.selected.extend(choice.stacks_to_add);
-        // Each choice covers all unresolved imports, so it replaces the expected exports of the one before.
-        self.expected_exports = choice.expected_exports;
-        for notice in choice.notices {
-            add_notice(&mut self.notices, notice);
-        }
-
-        self.include_manifest_dependencies();
-        self.check_record_keys()?;
-        Ok(has_added_any)
-    }
-
     /// Looks for the exporter of each unresolved import among the stacks that are not selected.
-    fn choose_exporters(&self) -> ExporterChoice {
+    pub(crate) fn find_expected_exports(&mut self) {
         let unselected_exporters = self.unselected_exporters();
 
-        let mut choice = ExporterChoice::default();
+        let mut expected_exports = BTreeSet::new();
         for UnresolvedImport { consumer, region, export } in self.unresolved_imports() {
-            // If no stack of the app has the export, it has to come from a stack outside of the app.
+            // If no stack of the app has the export, it has to come from a stack outside of the app. If several have
+            // it, none can be recommended.
             let Some(exporters) = unselected_exporters.get(&(region, export)) else { continue };
-            let exporters = self.prefer_stage_of(consumer, exporters);
-            // If several stacks still export the name, none is added.
-            let &[exporter] = exporters.as_slice() else {
-                choice.notices.push(self.ambiguous_import_notice(consumer, export, &exporters));
-                continue;
-            };
-
-            // `unselected_exporters` lists only stacks that have a key.
-            let Some(producer) = self.key(exporter) else { continue };
-            let app_export = AppExport { producer, name: export.into() };
-            if self.request.exporters.selects_producer_of(&app_export) {
-                choice.stacks_to_add.insert(exporter);
-                choice.notices.push(format!(
-                    "stack {} is included: {} imports `{export}` from it",
-                    self.label(exporter),
-                    self.label(consumer)
-                ));
-            } else {
-                choice.expected_exports.insert(app_export);
+            if let &[exporter] = self.prefer_stage_of(consumer, exporters).as_slice()
+                && let Some(producer) = self.key(exporter)
+            {
+                expected_exports.insert(AppExport { producer, name: export.into() });
             }
         }
-        choice
+        self.expected_exports = expected_exports;
     }
 
     /// Returns the stacks of this account that are not selected, by the region and the name of each of their exports.
@@ -123,17 +97,6 @@ impl StackSelector {
         let in_same_stage: Vec<usize> =
             exporters.iter().copied().filter(|index| self.folder(*index) == stage).collect();
         if in_same_stage.is_empty() { exporters.to_vec() } else { in_same_stage }
-    }
-
-    fn ambiguous_import_notice(&self, consumer: usize, export: &str, exporters: &[usize]) -> String {
-        let consumer_label = self.label(consumer);
-        let labels: Vec<String> = exporters.iter().map(|index| self.label(*index)).collect();
-        format!(
-            "{consumer_label} imports `{export}`, which several stacks export: {}. cdkd \
-             cannot tell which one is meant, and adds none to this deploy. If that stack is \
-             already deployed, no action is needed; otherwise name it in the command too",
-            labels.join(" and ")
-        )
     }
 
     /// Returns the imports of the selected stacks that no other selected stack exports.

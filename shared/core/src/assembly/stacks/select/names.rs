@@ -1,20 +1,30 @@
 //! Finds the stacks of an assembly by a name or a glob, and words the error for a name that matches none. Start with
 //! [`find_stacks`].
 
+use super::STACKS_TO_NAME;
 use crate::assembly::manifests::manifest::StackArtifact;
 use crate::assembly::manifests::tree::{Assembly, AssemblyStack};
-use crate::assembly::stacks::glob::glob_matches;
+use crate::assembly::stacks::glob::{glob_matches, is_glob};
 use crate::assembly::stacks::selection::MAX_LISTED;
 use crate::error::{Code, Error, nearest};
+use crate::next_command::NextCommand;
+
+/// The pattern for the stacks outside of stages, which an input without names selects.
+pub const TOP_LEVEL: &str = "*";
 
 /// Finds the stacks that a name or glob names. The first of these comparisons that matches any stack decides:
 ///
 /// - the stack name, such as `Prod-Api`;
 /// - the display name, such as `Prod/Api`, with or without a leading `/`;
 /// - the artifact id;
-/// - the pattern as a glob. A glob with `/` is compared only with display names. Any other glob is compared with all
-///   three names, so that `*` also matches the stacks in stages.
+/// - the pattern as a glob for display names, as in the CDK CLI. So `*` matches no stack in a stage.
 pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
+    // A stack may have a path with slashes without being in a stage, as below another stack.
+    if pattern == TOP_LEVEL {
+        let indexed_stacks = assembly.stacks.iter().enumerate();
+        return indexed_stacks.filter(|(_, stack)| stack.folder.is_empty()).map(|(index, _)| index).collect();
+    }
+
     let by_name = stacks_where(assembly, |stack| stack.name == pattern);
     if !by_name.is_empty() {
         return by_name;
@@ -31,22 +41,12 @@ pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
         return by_id;
     }
 
-    let is_glob = pattern.contains(['*', '?']);
-    if is_glob { stacks_where(assembly, |stack| glob_matches_stack(pattern, stack)) } else { Vec::new() }
+    stacks_where(assembly, |stack| glob_matches(pattern, &stack.display_name))
 }
 
 fn stacks_where(assembly: &Assembly, is_match: impl Fn(&StackArtifact) -> bool) -> Vec<usize> {
     let indexed_stacks = assembly.stacks.iter().enumerate();
     indexed_stacks.filter(|(_, stack)| is_match(&stack.artifact)).map(|(index, _)| index).collect()
-}
-
-fn glob_matches_stack(glob: &str, stack: &StackArtifact) -> bool {
-    let is_construct_path = glob.contains('/');
-    if is_construct_path {
-        glob_matches(glob, &stack.display_name)
-    } else {
-        stack.names().iter().any(|name| glob_matches(glob, name))
-    }
 }
 
 /// Returns the name for which [`find_stacks`] finds only this stack. That is its construct path, with a leading `/` if the path is also
@@ -65,7 +65,16 @@ pub fn stack_not_found_error(assembly: &Assembly, pattern: &str) -> Error {
     let all_names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
     let suggestable_names = all_names.filter(|name| !last_parts_are_unlike(pattern, name));
     let label_list = join_labels(&labels);
+    if pattern == TOP_LEVEL
+        && let Some(stack) = assembly.stacks.first()
+    {
+        return only_stages_error(stack, &label_list);
+    }
+
     let hint = match nearest(pattern, suggestable_names) {
+        _ if is_glob(pattern) => {
+            format!("a pattern matches construct paths, such as `'Dev/*'`; the assembly has {label_list}")
+        }
         Some(similar) => format!("did you mean `{similar}`? The assembly has {label_list}"),
         None => format!("the assembly has {label_list}"),
     };
@@ -94,27 +103,15 @@ fn join_labels(labels: &[String]) -> String {
     }
 }
 
-/// Returns the construct path of a stack's stage, if the patterns name no stack in that stage. The CDK CLI would not
-/// deploy the stack then, so the plan points the stage out. Returns `None` for a stack outside of stages.
-///
-/// For example, the result for `Prod/Api` is `Prod` with no pattern or with `*`, which does not count as naming a
-/// stack. It is `None` with the pattern `Prod/Web`.
-pub(crate) fn unnamed_stage(
-    assembly: &Assembly,
-    patterns: &[String],
-    stack: &AssemblyStack,
-) -> Option<String> {
-    if stack.folder.is_empty() {
-        return None;
-    }
-    let (stage, _) = stack.artifact.display_name.rsplit_once('/')?;
-
-    for pattern in patterns.iter().filter(|pattern| *pattern != "*") {
-        for index in find_stacks(assembly, pattern) {
-            if assembly.stacks.get(index).is_some_and(|named| named.folder == stack.folder) {
-                return None;
-            }
-        }
-    }
-    Some(stage.to_owned())
+/// Creates the error for an input that names no stack of an app that has only stages. Its command is for the first stage.
+fn only_stages_error(stack: &AssemblyStack, label_list: &str) -> Error {
+    let (stage, _) = stack.artifact.display_name.split_once('/').unwrap_or_default();
+    let pattern = format!("{stage}/**");
+    let command = NextCommand::deploy().with_app_arguments([pattern.as_str()]);
+    Error::new(
+        Code::StackNotFound,
+        format!("all stacks of the app are in stages, which have to be named: {label_list}"),
+    )
+    .hint(format!("use `'**'` for all stages, or name one, as in {command}"))
+    .detail(STACKS_TO_NAME, [pattern].as_slice())
 }

@@ -1,17 +1,17 @@
 //! Selects the stacks that the input of a run asks for, and leaves out those of other accounts. Start with
-//! `requested_stacks`, or with `every_stack` for an input that names none.
+//! `requested_stacks`, or with `stacks_outside_of_stages` for an input that names none.
 
 use std::collections::BTreeSet;
 
-use super::names::{find_stacks, stack_not_found_error};
+use super::names::{TOP_LEVEL, find_stacks, stack_not_found_error};
 use super::{Request, add_notice, foreign_account};
 use crate::address::StackPath;
 use crate::assembly::manifests::tree::Assembly;
 use crate::error::{Code, Error, Result};
 use crate::next_command::NextCommand;
 
-/// Selects all stacks of the assembly that belong to the run's account.
-pub(super) fn every_stack(
+/// Selects the stacks of the run's account that are in no stage, as `cdk deploy --all` does.
+pub(super) fn stacks_outside_of_stages(
     assembly: &Assembly,
     request: &Request,
     notices: &mut Vec<String>,
@@ -20,9 +20,12 @@ pub(super) fn every_stack(
         return Err(Error::new(Code::StackNotFound, "the assembly has no stacks")
             .hint("add a stack to the app, and synthesize it again"));
     }
-    let all: Vec<usize> = (0..assembly.stacks.len()).collect();
-    keep_own_account(assembly, request, &all, notices)
-        .ok_or_else(|| wrong_account_error(assembly, request, &all, "every stack of the assembly"))
+    let top_level = find_stacks(assembly, TOP_LEVEL);
+    if top_level.is_empty() {
+        return Err(stack_not_found_error(assembly, TOP_LEVEL));
+    }
+    keep_own_account(assembly, request, &top_level, notices)
+        .ok_or_else(|| wrong_account_error(assembly, request, &top_level, "every stack outside of stages"))
 }
 
 /// Selects the stacks that the input names.

@@ -35,8 +35,8 @@ fn t14_stacks_are_selected_by_name_display_name_id_or_glob_at_any_depth() {
     let app = app_with_stages();
     let all = ["Top", "Prod-Api", "Prod-Inner-Db"];
     let table: &[(&[&str], &[&str])] = &[
-        (&[], &all),
-        (&["*"], &all),
+        (&[], &["Top"]),
+        (&["*"], &["Top"]),
         (&["**"], &all),
         (&["Top"], &["Top"]),
         (&["Prod-Inner-Db"], &["Prod-Inner-Db"]),
@@ -44,7 +44,7 @@ fn t14_stacks_are_selected_by_name_display_name_id_or_glob_at_any_depth() {
         (&["ProdInnerDb"], &["Prod-Inner-Db"]),
         (&["Prod/*"], &["Prod-Api"]),
         (&["Prod/**"], &["Prod-Api", "Prod-Inner-Db"]),
-        (&["Prod-*", "Prod/Api"], &["Prod-Api", "Prod-Inner-Db"]),
+        (&["Prod/*/*", "Prod/Api"], &["Prod-Api", "Prod-Inner-Db"]),
         (&["T?p"], &["Top"]),
     ];
     for (stacks, expected) in table {
@@ -156,8 +156,12 @@ fn e32_an_import_is_resolved_in_its_own_region() {
     assert_eq!(ordered(&alone, request(&["C"])), "C");
 }
 
+fn expected_producers(selection: &crate::assembly::Selection) -> Vec<&str> {
+    selection.expected_exports.iter().map(|export| export.producer.stack.as_str()).collect()
+}
+
 #[test]
-fn e13_the_exporter_of_an_import_is_included_but_not_a_stack_whose_output_is_read() {
+fn e13_only_the_dependencies_in_the_manifest_are_included() {
     let exclusively = |stacks: &[&str]| Request { exclusively: true, ..request(stacks) };
     let weak = ["C reads:P", "P"];
     let strong = ["C imports:p", "Other", "P exports:p"];
@@ -166,7 +170,7 @@ fn e13_the_exporter_of_an_import_is_included_but_not_a_stack_whose_output_is_rea
         (&weak, request(&["C"]), "C"),
         (&weak, request(&["C", "P"]), "P|C<P"),
         (&strong, request(&[]), "Other P|C<P"),
-        (&strong, request(&["C"]), "P|C<P"),
+        (&strong, request(&["C"]), "C"),
         (&strong, exclusively(&["C"]), "C"),
         (&strong, exclusively(&["P", "C"]), "P|C<P"),
         // A dependency in the manifest includes the stack, whatever the template says.
@@ -179,19 +183,12 @@ fn e13_the_exporter_of_an_import_is_included_but_not_a_stack_whose_output_is_rea
         (&["C reads:P@US-EAST-1", "P", "P2", "Q reads:P"], request(&[]), "C P P2|Q<P"),
         (&["C reads:P@US-EAST-1", "P@us-east-1"], request(&[]), "P|C<P"),
         // The dependencies of included stacks are included too.
-        (
-            &["C imports:b", "B imports:a exports:b needs:D", "D", "A exports:a"],
-            request(&["C"]),
-            "D A|B<D,A|C<B",
-        ),
-        (&["C needs:B", "B imports:a", "A exports:a reads:W", "W"], request(&["C"]), "A|B<A|C<B"),
+        (&["C needs:B", "B imports:a needs:D", "D", "A exports:a"], request(&["C"]), "D|B<D|C<B"),
     ];
     for (stacks, request, expected) in table {
         assert_eq!(ordered(stacks, request.clone()), *expected, "{stacks:?} {request:?}");
     }
-    let selection = open(&linked_app(&strong), request(&["C"])).unwrap();
-    assert_eq!(selection.notices, ["stack `P` is included: `C` imports `p` from it"]);
-    assert!(selection.stacks[0].included_as_dependency && !selection.stacks[1].included_as_dependency);
+    assert_eq!(expected_producers(&open(&linked_app(&strong), request(&["C"])).unwrap()), ["P"]);
 }
 
 #[test]
@@ -218,7 +215,7 @@ fn names_of_exports_may_contain_parameters_of_the_run_and_the_manifest() {
 }
 
 #[test]
-fn only_the_exporter_in_the_same_stage_is_included() {
+fn only_the_exporter_in_the_same_stage_is_expected() {
     let nested =
         |folder: &str| json!({"type": "cdk:cloud-assembly", "properties": {"directoryName": folder}});
     let root = app(&json!({"Top": stack(&[]), "One": nested("one"), "Two": nested("two")}));
@@ -229,16 +226,11 @@ fn only_the_exporter_in_the_same_stage_is_included() {
         }
         source.and(documents).with(&format!("{folder}/manifest.json"), &manifest(&artifacts))
     });
-    assert_eq!(levels(&open(&source, request(&["two-C"])).unwrap()), "two-P|two-C<two-P");
+    assert_eq!(expected_producers(&open(&source, request(&["two-C"])).unwrap()), ["two-P"]);
     let several = ["C imports:p", "P exports:p", "Q exports:p"];
     let selection = open(&linked_app(&several), request(&["C"])).unwrap();
     assert_eq!(levels(&selection), "C");
-    assert_eq!(
-        selection.notices,
-        ["`C` imports `p`, which several stacks export: `P` and `Q`. cdkd cannot tell which one is \
-         meant, and adds none to this deploy. If that stack is already deployed, no action is needed; \
-         otherwise name it in the command too"]
-    );
+    assert_eq!(expected_producers(&selection), [""; 0]);
     assert_eq!(ordered(&several, request(&["C", "Q"])), "Q|C<Q");
 }
 
@@ -246,7 +238,7 @@ fn only_the_exporter_in_the_same_stage_is_included() {
 fn faults_of_stacks_that_are_not_selected_do_not_matter() {
     let source = linked_app(&["C imports:p", "P exports:p", "Broken exports:q", "Bad_Name exports:r"])
         .raw("Broken.json", b"{ no");
-    assert_eq!(levels(&open(&source, request(&["C"])).unwrap()), "P|C<P");
+    assert_eq!(expected_producers(&open(&source, request(&["C"])).unwrap()), ["P"]);
     let (documents, artifacts) = linked("", &["C imports:p"]);
     let mut artifacts = artifacts;
     artifacts["Gone"] = stack(&[]);
@@ -276,8 +268,8 @@ fn t14_dependencies_across_stages_are_respected() {
         .with("prod/inner/manifest.json", &manifest(&tables))
         .with("last/manifest.json", &manifest(&ends));
     let all = "Table|Db<Table|Api<Db|Top<Api|End<Top";
-    assert_eq!(levels(&open(&source, request(&[])).unwrap()), all);
-    assert_eq!(levels(&open(&source, request(&["Top"])).unwrap()), "Table|Db<Table|Api<Db|Top<Api");
+    assert_eq!(levels(&open(&source, request(&["**"])).unwrap()), all);
+    assert_eq!(levels(&open(&source, request(&["Top"])).unwrap()), "Top");
     // A dependency on a stage is one on all stacks in it.
     assert_eq!(levels(&open(&source, request(&["End"])).unwrap()), "Table|Db<Table|Api<Db|End<Api");
 }

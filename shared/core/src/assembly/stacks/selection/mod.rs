@@ -3,8 +3,10 @@
 //!
 //! A *canonical* path is that of a file, relative to the root of the assembly. A *stage* is a CDK `Stage`, which has a folder of its own.
 //!
-//! Start with [`Selection`]. The part `reorder` adds and removes stacks, and sorts them again.
+//! Start with [`Selection`]. The part `reorder` adds and removes stacks, and sorts them again, and `import_only` reduces a
+//! stack to what is deployed and what it imports.
 
+mod import_only;
 mod reorder;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,8 @@ pub struct Selection {
     pub notices: Vec<String>,
     /// The warnings that constructs left during synthesis.
     pub warnings: Vec<String>,
+    /// The folders of the stages in the order of the app.
+    pub stages: Vec<String>,
     /// All stacks that the app has in the account, also those that are not selected.
     pub stacks_of_app: BTreeSet<RecordKey>,
     /// The construct paths of the stacks in `stacks_of_app`. A mapping file of `--moves` may name stacks by them.
@@ -98,9 +102,6 @@ pub struct SelectedStack {
     pub do_not_refactor: Vec<ResourceAddress>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
-    /// The construct path of the stage, if the input names no stack in that stage. The CDK CLI would not deploy the
-    /// stack then, so the plan shows the stage. For example, `Prod/Api` pulls in `Shared/Network`.
-    pub unnamed_stage: Option<String>,
 }
 
 impl Selection {
@@ -169,6 +170,9 @@ impl SelectedStack {
     /// Applies the tags and the SNS topics that the input gives to all stacks, as the CDK CLI does. If the input has
     /// any tags, they replace all tags of the assembly. The topics of the input are added to those of the assembly.
     pub fn apply_tags_and_topics(&mut self, input: &DeployInput) {
+        if input.import_only {
+            return;
+        }
         if !input.stack_tags.is_empty() {
             self.tags = input.stack_tags.clone().into_iter().collect();
         }

@@ -177,12 +177,6 @@ fn a_wider_statement_stands_once_and_a_narrower_one_is_still_shown() {
 }
 
 #[test]
-fn a_stage_that_was_not_named_is_no_warning() {
-    let plans = [plan(&json!({ "unnamedStage": "Prod" }))];
-    assert_eq!(warnings(&plans[0]), [""; 0]);
-}
-
-#[test]
 fn one_change_of_many_resources_is_one_entry_and_a_pipe_gets_whole_lines() {
     let tagged = |number: usize| {
         let tag = json!({ "path": format!("Tags.{number}"), "after": { "Key": "team", "Value": "a" } });

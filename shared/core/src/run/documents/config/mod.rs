@@ -13,13 +13,14 @@ mod stack;
 mod stored;
 mod task;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::stack::{GivenParameters, StackConfig, Templates};
 pub use self::task::{DeployTask, DestroyTask, ResourceRequests};
 use crate::assembly::input::Claims;
+use crate::assembly::stacks::stages::{self, StackInStage};
 use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
 use crate::name::{RecordKey, Region, StackName};
@@ -93,6 +94,45 @@ impl RunConfig {
     /// Returns the stacks of the run, level by level.
     pub fn stacks(&self) -> Vec<RecordKey> {
         self.levels.iter().flatten().map(StackOfLevel::key).collect()
+    }
+
+    /// Returns the order in which the stacks get their turns. Unlike in `levels`, a stack also needs the stage before its own.
+    pub fn turns(&self) -> Vec<Vec<StackOfLevel>> {
+        let Some((app_order, stacks)) = self.stacks_in_stages() else { return self.levels.clone() };
+        let keys = self.stacks();
+        let turn = |(position, waits): (usize, BTreeSet<usize>)| {
+            StackOfLevel::new(&keys[position], waits.iter().map(|&earlier| &keys[earlier]))
+        };
+        stages::turns(&stacks, app_order)
+            .into_iter()
+            .map(|level| level.into_iter().map(turn).collect())
+            .collect()
+    }
+
+    /// Returns the stacks stage by stage, or nothing if the stages do not wait for each other.
+    pub(crate) fn stacks_by_stage(&self) -> Vec<Vec<RecordKey>> {
+        let Some((app_order, stacks)) = self.stacks_in_stages() else { return Vec::new() };
+        let keys = self.stacks();
+        let groups = stages::groups_in_order(&stacks, app_order);
+        groups.iter().map(|group| group.iter().map(|&position| keys[position].clone()).collect()).collect()
+    }
+
+    fn stacks_in_stages(&self) -> Option<(&[String], Vec<StackInStage<'_>>)> {
+        let task = self.deploy().ok().filter(|task| !task.stages.is_empty())?;
+        let stages: BTreeMap<RecordKey, &str> = task
+            .stacks
+            .iter()
+            .filter(|stack| stack.is_from_app())
+            .map(|stack| (stack.key(), stack.stage.as_str()))
+            .collect();
+        let positions: BTreeMap<String, usize> =
+            self.stacks().iter().enumerate().map(|(position, key)| (id_in_run(key), position)).collect();
+
+        let stacks = self.levels.iter().flatten().map(|stack| StackInStage {
+            stage: stages.get(&stack.key()).copied(),
+            needs: stack.needs.iter().filter_map(|need| positions.get(need)).copied().collect(),
+        });
+        Some((&task.stages, stacks.collect()))
     }
 
     /// Whether a stack waits for any other stack of the run, even if it reads no value from that stack.
@@ -248,7 +288,7 @@ mod tests {
             "review": {
                 "requireApproval": "broadening", "refusesDataLoss": true, "retires": true, "onlyForgets": false,
                 "allowDataLoss": ["Db"], "recreate": ["Jobs"], "moves": MoveResources::default(), "approved": {}, "toSave": null,
-                "refusals": [], "unnamedStages": {"Web/us-east-1": "Dev"}, "expectsRevisions": true,
+                "refusals": [], "expectsRevisions": true,
             },
             "stacks": [
                 stack("Web", json!({"tenure": {"app": {"name": "shop"}, "expiry": ["never", 5]}})),
@@ -266,7 +306,7 @@ mod tests {
             [Chosen, Follower, MoveSource, Leaving, Adopted, Dependency]
         };
         assert_eq!(reasons, expected);
-        assert!(task.guards.data.refuses_loss && task.guards.approved.is_some() && task.needs_preparing());
+        assert!(task.guards.data.is_strict && task.guards.approved.is_some() && task.needs_preparing());
         assert_eq!(json!(task), stored);
 
         // A saved plan has the digest of these forms.

@@ -12,6 +12,7 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::description::AdoptedStack;
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
+use crate::input::commit::Commit;
 use crate::input::expiry::ExpiryRequest;
 use crate::input::options::is_default;
 use crate::input::triggers::RollbackTriggers;
@@ -60,8 +61,12 @@ pub struct StackConfig {
     pub app: Option<AppMembership>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
-    /// Only in a dry run: the name of the stack's CDK stage, if the input names no stack of that stage. The plan shows it.
-    pub unnamed_stage: Option<String>,
+    /// Whether the input allows taking the stack from the app that owns it.
+    pub takes_over: bool,
+    /// Whether the stack is in the run only as a dependency, and stays with another app than that of the run.
+    pub is_of_other_app: bool,
+    /// The commit of the templates: that of the input, or in a rollback the one that was live at the time.
+    pub commit: Option<Commit>,
     /// The ids of the resources that the metadata of the assembly excludes from moves.
     pub do_not_refactor: Vec<ResourceAddress>,
     /// The rollback alarms from the input. If it names none, the recorded alarms stay.
@@ -125,7 +130,9 @@ impl StackConfig {
             rollback_resources: None,
             app: None,
             stage: String::new(),
-            unnamed_stage: None,
+            takes_over: false,
+            is_of_other_app: false,
+            commit: None,
             do_not_refactor: Vec::new(),
             new_triggers: None,
             expiry: None,
@@ -183,6 +190,22 @@ impl StackConfig {
         }
         let recorded = record.deploy()?.rollback_triggers?;
         recorded.if_any_alarm()
+    }
+
+    /// Whether the templates come from an uploaded app, and not from an earlier deploy or from CloudFormation.
+    pub const fn is_from_app(&self) -> bool {
+        matches!(self.reason, StackReason::Chosen | StackReason::Dependency)
+            && self.repeated_revision.is_none()
+            && self.rollback_resources.is_none()
+    }
+
+    /// Returns the commit that is live once the stack has a new revision. A deploy that names none keeps the `live` one.
+    pub fn commit_after(&self, live: Option<Commit>) -> Option<Commit> {
+        match (self.commit.clone(), live) {
+            (commit, _) if self.rollback_resources.is_some() => commit,
+            (Some(commit), Some(live)) => Some(commit.replacing(&live)),
+            (commit, live) => commit.or(live),
+        }
     }
 
     /// Returns when the stack expires after the deploy, or `None` if it never does.

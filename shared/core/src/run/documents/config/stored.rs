@@ -23,6 +23,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::Claims;
 use crate::digest::Digest;
 use crate::error::Cause;
+use crate::input::commit::Commit;
 use crate::input::expiry::ExpiryRequest;
 use crate::input::moves::MoveResources;
 use crate::input::options::{Approval, Options, is_default};
@@ -30,10 +31,10 @@ use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{PhysicalId, RecordKey, Region, RoleArn, StackName};
 use crate::revision::history::RunKind;
+use crate::run::StackReason;
 use crate::run::guards::rules::Rules;
 use crate::run::guards::saved_plan::{Basis, SavedPlan};
 use crate::run::guards::{ApprovedPlan, DataGuard, Guards};
-use crate::run::{StackReason, id_in_run};
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::AppMembership;
 
@@ -52,6 +53,8 @@ pub(super) struct StoredTask {
     #[serde(default, skip_serializing_if = "is_default")]
     claims: Claims,
     stacks: Vec<StackConfig>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    stages: Vec<String>,
 }
 
 /// The guards and the requests of a deploy, which the JSON has in one object.
@@ -71,8 +74,6 @@ struct StoredGuardsAndRequests {
     approved: Option<BTreeMap<String, Basis>>,
     to_save: Option<SavedPlan>,
     refusals: Vec<Cause>,
-    /// The `unnamed_stage` of each stack that has one, by the id of the stack.
-    unnamed_stages: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "is_default")]
     rules: Rules,
     #[serde(skip_serializing_if = "is_default")]
@@ -84,35 +85,38 @@ struct StoredGuardsAndRequests {
     stops_to_ask: bool,
     #[serde(skip_serializing_if = "is_default")]
     imports_existing: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    only_imports: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    allows_older_commit: bool,
 }
 
 impl From<StoredTask> for DeployTask {
     fn from(stored: StoredTask) -> Self {
-        let StoredTask { options, mut review, pending_outputs, kind, claims, mut stacks } = stored;
-        for stack in &mut stacks {
-            stack.unnamed_stage = review.unnamed_stages.remove(&id_in_run(&stack.key()));
-        }
-
+        let StoredTask { options, review, pending_outputs, kind, claims, stacks, stages } = stored;
         Self {
             options,
             guards: Guards {
                 approval: review.require_approval,
                 stops_to_ask: review.stops_to_ask,
-                data: DataGuard { refuses_loss: review.refuses_data_loss, allowed: review.allow_data_loss },
+                data: DataGuard { is_strict: review.refuses_data_loss, allowed: review.allow_data_loss },
                 approved: review.approved.map(ApprovedPlan::Deploy),
                 rules: review.rules,
                 triggers: review.triggers,
+                allows_older_commit: review.allows_older_commit,
             },
             requests: ResourceRequests {
                 recreate: review.recreate,
                 moves: review.moves,
                 only_forgets: review.only_forgets,
                 imports_existing: review.imports_existing,
+                only_imports: review.only_imports,
             },
             pending_outputs,
             kind,
             claims,
             stacks,
+            stages,
             to_save: review.to_save,
             refusals: review.refusals,
         }
@@ -130,21 +134,15 @@ impl From<DeployTask> for StoredTask {
             kind,
             claims,
             stacks,
+            stages,
             to_save,
             refusals,
         } = task;
 
-        let mut unnamed_stages = BTreeMap::new();
-        for stack in &stacks {
-            if let Some(stage) = &stack.unnamed_stage {
-                unnamed_stages.insert(id_in_run(&stack.key()), stage.clone());
-            }
-        }
-
         let review = StoredGuardsAndRequests {
             require_approval: guards.approval,
             stops_to_ask: guards.stops_to_ask,
-            refuses_data_loss: guards.data.refuses_loss,
+            refuses_data_loss: guards.data.is_strict,
             retires,
             only_forgets: requests.only_forgets,
             imports_existing: requests.imports_existing,
@@ -158,12 +156,13 @@ impl From<DeployTask> for StoredTask {
             },
             to_save,
             refusals,
-            unnamed_stages,
+            only_imports: requests.only_imports,
+            allows_older_commit: guards.allows_older_commit,
             rules: guards.rules,
             triggers: guards.triggers,
             expects_revisions: stacks.iter().any(|stack| stack.expected_revision.is_some()),
         };
-        Self { options, review, pending_outputs, kind, claims, stacks }
+        Self { options, review, pending_outputs, kind, claims, stacks, stages }
     }
 }
 
@@ -250,6 +249,9 @@ struct StoredOwnership {
     expiry: Option<ExpiryRequest>,
     is_pruned: bool,
     expected_revision: Option<String>,
+    commit: Option<Commit>,
+    takes_over: bool,
+    is_of_other_app: bool,
 }
 
 impl StoredStack {
@@ -292,8 +294,9 @@ impl From<StoredStack> for StackConfig {
             expected_revision: stored.ownership.expected_revision,
             app: stored.ownership.app,
             stage: stored.stage,
-            // The JSON has this in `review.unnamedStages` of the task, so the conversion of `StoredTask` sets it.
-            unnamed_stage: None,
+            commit: stored.ownership.commit,
+            takes_over: stored.ownership.takes_over,
+            is_of_other_app: stored.ownership.is_of_other_app,
             do_not_refactor: stored.do_not_refactor,
             new_triggers: stored.ownership.rollback_triggers,
             expiry: stored.ownership.expiry,
@@ -329,6 +332,9 @@ impl From<StackConfig> for StoredStack {
                 expiry: config.expiry,
                 is_pruned: config.reason == StackReason::Leaving,
                 expected_revision: config.expected_revision,
+                commit: config.commit,
+                takes_over: config.takes_over,
+                is_of_other_app: config.is_of_other_app,
             },
         }
     }

@@ -30,6 +30,8 @@ pub struct DeployTask {
     /// What the caller says about the run, such as who has started it, and from which commit.
     pub claims: Claims,
     pub stacks: Vec<StackConfig>,
+    /// The folders of the stages in the order of the app, if the run deploys several one after the other.
+    pub stages: Vec<String>,
     /// Only in a dry run: the saved plan so far. Planning completes and stores it, so that it can be deployed later.
     pub to_save: Option<SavedPlan>,
     /// Only in a dry run: the errors with which a real deploy would have failed before planning.
@@ -46,6 +48,8 @@ pub struct ResourceRequests {
     pub only_forgets: bool,
     /// Whether new resources are imported if their fixed names exist.
     pub imports_existing: bool,
+    /// Whether the run only imports the existing resources that the input names.
+    pub only_imports: bool,
 }
 
 impl ResourceRequests {
@@ -55,6 +59,7 @@ impl ResourceRequests {
             moves: input.moves.clone(),
             only_forgets: !input.forget.is_empty(),
             imports_existing: input.import_existing_resources,
+            only_imports: input.import_only,
         }
     }
 }
@@ -103,7 +108,7 @@ impl DeployTask {
     /// Whether the run needs the step `prepare` even if it has a single stack. That step plans the run before any
     /// change, and later steps depend on what it decides, such as an approval or the moves of resources.
     pub fn needs_preparing(&self) -> bool {
-        let has_guards = self.guards != Guards::default();
+        let has_guards = self.guards.need_preparing();
         let has_requests = self.requests != ResourceRequests::default();
         let expects_revisions = self.stacks.iter().any(|stack| stack.expected_revision.is_some());
         has_guards || has_requests || self.retires_exports() || expects_revisions

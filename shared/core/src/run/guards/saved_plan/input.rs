@@ -17,7 +17,7 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
         return Ok(None);
     }
 
-    let (request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
+    let request = read::<DeployRequest>(input, &forms::DEPLOY)?;
     let id = match &request.start.plan_id {
         Some(id) if is_plan_id(id) => id.to_ascii_lowercase(),
         _ => {
@@ -47,9 +47,11 @@ fn first_forbidden_field(request: DeployRequest) -> Option<String> {
     forbidden.start.options.dry_run = dry_run;
     forbidden.start.options.publish_only = publish_only;
 
-    // The settings about data loss are allowed.
+    // A consent may be given with the approval.
+    forbidden.start.allow_older_commit = false;
+    forbidden.start.keep_owners = false;
     forbidden.start.allow_data_loss.clear();
-    forbidden.start.options.on_data_loss = OnDataLoss::Allow;
+    forbidden.start.options.on_data_loss = OnDataLoss::Guard;
 
     let forbidden = json!(forbidden);
     first_field_name(&forbidden["options"]).or_else(|| first_field_name(&forbidden))

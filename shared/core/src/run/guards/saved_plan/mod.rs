@@ -53,7 +53,7 @@ impl SavedPlan {
     /// Begins the document with the input of a dry run, and with the upload that the dry run has read. Planning fills
     /// in `stacks` later.
     pub fn new(input: &Value, upload: UploadVersion) -> Result<Self> {
-        let (request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
+        let request = read::<DeployRequest>(input, &forms::DEPLOY)?;
         Ok(Self {
             input: json!(without_execution_settings(request)),
             upload,

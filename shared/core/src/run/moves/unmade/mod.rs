@@ -26,10 +26,10 @@ use super::mapping::{Entry, Mapping, malformed};
 use super::{Mover, MovingStack, refused};
 use crate::error::{Error, Result};
 use crate::name::{Account, RecordKey, Region};
-use crate::references::abridged;
 use crate::resource_types::snapshot;
 use crate::stack_plan::{Operation, Plan};
 use crate::state::ResourceLocation;
+use crate::text::abridged;
 
 /// How many entries a note names.
 const MAX_LISTED: usize = 5;

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
+use super::data::GuardedData;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::error::{Error, Result, TemplateLocation};
@@ -17,7 +18,7 @@ use crate::input::options::Approval;
 use crate::run::guards::Guards;
 use crate::run::guards::saved_plan::outdated;
 use crate::run::plan::StackPlan;
-use crate::stack_plan::removal::losses::{aws_decides_replacement, breaks_protection, loses_data};
+use crate::stack_plan::removal::losses::{breaks_protection, has_uncertain_replacement};
 use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
 use crate::state::Record;
 use crate::template::LookupResults;
@@ -29,9 +30,11 @@ pub struct Bound {
     /// Whether only the loss of data is limited, so that resources without data may be removed freely.
     only_data: bool,
     /// The ids of the approved steps that may remove a resource: delete it, replace it, or retain it outside of the
-    /// stack. The list is not consulted with `only_data`.
+    /// stack. It is empty with `only_data`.
     steps: Vec<ResourceAddress>,
-    /// The ids of the approved steps that may lose data, or that remove a protected resource (`is_loss`).
+    #[serde(default)]
+    guarded_data: GuardedData,
+    /// The ids of the approved steps that may lose guarded data, or that remove a protected resource.
     losses: Vec<ResourceAddress>,
     /// The approved creates and updates. It is `None` if the stack may create and update freely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,20 +50,16 @@ struct ApprovedChanges {
 }
 
 impl Bound {
-    /// Returns the bound for a plan that has passed the guards of the run, or `None` if no guard limits the stack.
-    pub(crate) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
+    /// Returns the bound for a plan that has passed the guards of the run.
+    pub(crate) fn from_plan(guards: &Guards, stack: &StackPlan) -> Self {
         // There are three levels, and each includes the next. A saved plan, for example, binds every step. The approval
-        // level `Destructive` binds removals, and data protection binds only the losses of data. A plan that removes a
-        // resource which a stack policy protected in CloudFormation gets at least that last level.
+        // level `Destructive` binds removals. Every run binds the losses of data.
+        let plan = stack.plan();
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
-        let binds_losses =
-            binds_removals || guards.guards_data(&plan.key) || plan.steps().any(breaks_protection);
-        if !binds_losses {
-            return None;
-        }
+        let guarded_data = if binds_removals { GuardedData::All } else { GuardedData::of(stack, guards) };
 
-        let ids_of_steps = |is_included: fn(&Step) -> bool| {
+        let ids_of_steps = |is_included: &dyn Fn(&Step) -> bool| {
             plan.steps().filter(|step| is_included(step)).map(|step| step.id.clone()).collect()
         };
         let changes = binds_every_step.then(|| ApprovedChanges {
@@ -68,15 +67,16 @@ impl Bound {
             lookups: plan.lookups.clone(),
         });
 
-        Some(Self {
+        Self {
             only_data: !binds_removals,
-            steps: ids_of_steps(Step::may_remove_resource),
-            losses: ids_of_steps(is_loss),
+            steps: ids_of_steps(&|step| binds_removals && step.may_remove_resource()),
+            guarded_data,
+            losses: ids_of_steps(&|step| guarded_data.is_lost_by(step) || breaks_protection(step)),
             changes,
-        })
+        }
     }
 
-    /// Refuses a plan that exceeds the bound. If only AWS can tell whether an update needs a replacement that
+    /// Refuses a plan that exceeds the bound. If it is uncertain whether an update needs a replacement that
     /// loses data, the update is tried, and fails if it does.
     ///
     /// # Errors
@@ -86,7 +86,7 @@ impl Bound {
         // `refuses_replacement`, the update fails instead of replacing the database. The step then counts neither as a
         // removal nor as a loss in the check below.
         for step in &mut plan.applies {
-            step.refuses_replacement |= self.has_unapproved_loss(step) && aws_decides_replacement(step);
+            step.refuses_replacement |= self.has_unapproved_loss(step) && has_uncertain_replacement(step);
         }
 
         let mut errors = Vec::new();
@@ -113,7 +113,7 @@ impl Bound {
 
     /// Whether a step may lose data, although it did not in the approved plan.
     fn has_unapproved_loss(&self, step: &Step) -> bool {
-        is_loss(step) && !self.losses.contains(&step.id)
+        (self.guarded_data.is_lost_by(step) || breaks_protection(step)) && !self.losses.contains(&step.id)
     }
 
     /// Whether a step may remove a resource, although the bound limits removals and does not list this one.
@@ -153,11 +153,6 @@ impl Bound {
             _ => None,
         }
     }
-}
-
-/// Whether a step may lose data, or remove a resource that the stack policy of an adopted stack protected in CloudFormation.
-fn is_loss(step: &Step) -> bool {
-    loses_data(step) || breaks_protection(step)
 }
 
 /// The IAM permissions that the approved plan of a stack widens.

@@ -1,44 +1,69 @@
 //! Refuses a plan that may lose data, such as the delete or replacement of a table (requirement P34).
 //!
-//! A loss is *guarded* if the input or a rule of the installation protects the data of its stack; a few kinds of loss
-//! always are. `judge` refuses each guarded loss that `--allow-data-loss` does not name. A *store* is a resource with
-//! data, and a *companion* is a custom resource that empties a store when it is deleted.
-//!
+//! A *store* is a resource with data, and a *companion* is a custom resource that empties a store when it is deleted.
 //! `stack_plan::removal::losses` tells the kinds of loss apart:
 //!
 //! - `loses_data`: the step deletes data, or *abandons* it: the store stays in AWS, but the app gets an empty one.
 //! - `gives_up_store`: a resource without data, such as a function, switches from a store of another stack to an empty one.
 //! - `retyped_store`: the template gives the logical id of a store another type.
 //! - `breaks_protection`: the step removes a resource that the stack policy of an adopted stack protected.
-//! - `reverses_move`: the step may destroy the data of a resource that has just moved.
+//! - `may_empty_moved_store`: the step deletes a custom resource whose store has just moved.
 //!
-//! `retyped_store`, `breaks_protection` and `reverses_move` are guarded in a deploy even if nothing protects the data
-//! of the stack.
+//! Each loss is refused, unless `--allow-data-loss` names it or [`GuardedData`] leaves it out.
 
 use indexmap::IndexSet;
+use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error};
 use crate::next_command::NextCommand;
 use crate::resource_types::companion;
+use crate::run::Action;
+use crate::run::guards::Guards;
+use crate::run::guards::consent::{Consent, Question, with_flags};
 use crate::run::plan::names::Names;
 use crate::run::plan::{RunPlan, StackPlan};
+use crate::schema::is_custom;
 use crate::stack_plan::identity::{kind_of, mentions_physical_id};
 use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
 use crate::stack_plan::removal::losses::{
-    abandons_data, aws_decides_replacement, breaks_protection, gives_up_store, loses_data, retyped_store,
-    reverses_move,
+    abandons_data, breaks_protection, gives_up_store, has_uncertain_replacement, loses_data, loses_only_logs,
+    may_empty_moved_store, retyped_store,
 };
 use crate::stack_plan::rollback::retained::adoption_hint;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
+use crate::text::quoted;
 
-/// The stacks whose data is treated as guarded.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
-    /// The stacks that the input or a rule protects. Their losses refuse the run.
-    GuardedStacks,
-    /// All stacks of the run. This serves only to list the flags in a hint.
-    AllStacks,
+/// The data of a stack that may be lost only if `--allow-data-loss` names it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum GuardedData {
+    /// The user has given the data up, by destroying the stack or by letting it expire.
+    Nothing,
+    AllButLogs,
+    /// This is asked for with `--refuse-data-loss`, or by the rule `NamedDataLossStacks`.
+    #[default]
+    All,
+}
+
+impl GuardedData {
+    pub(super) fn of(stack: &StackPlan, guards: &Guards) -> Self {
+        if guards.is_strict_about_data(stack.key()) {
+            Self::All
+        } else if stack.deployment().is_none_or(|deployment| deployment.stack.keeps_expiring()) {
+            Self::Nothing
+        } else {
+            Self::AllButLogs
+        }
+    }
+
+    pub(super) fn is_lost_by(self, step: &Step) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::AllButLogs => loses_data(step) && !loses_only_logs(step),
+            Self::All => loses_data(step),
+        }
+    }
 }
 
 /// A step that may lose guarded data.
@@ -100,11 +125,7 @@ impl Loss<'_> {
         }
 
         if abandons_data(step) {
-            let cause = if step.operation == Operation::Replace && !step.why.is_empty() {
-                format!("because of the change to {}, ", step.why.join(", "))
-            } else {
-                String::new()
-            };
+            let cause = cause_of_replacement(step);
             return format!(
                 "{cause}the deploy may give the app an empty {type_name} in place of `{name}`. The old resource would stay in AWS \
                  with its data, unused"
@@ -117,8 +138,7 @@ impl Loss<'_> {
             );
         }
 
-        // A guarded step that loses no data itself can only be a `reverses_move` here: the delete of a custom resource
-        // that has stayed behind.
+        // A guarded step that loses no data itself is the delete of a custom resource that has stayed behind.
         if !loses_data(step) {
             return format!(
                 "a resource with data is renamed or moved, but the custom resource `{name}`, which \
@@ -136,19 +156,38 @@ impl Loss<'_> {
         }
 
         let run = if is_destroy { "destroy" } else { "deploy" };
-        format!("the {run} may delete `{name}` ({type_name}) with its data")
+        if is_custom(type_name) {
+            return format!(
+                "the {run} would delete the custom resource `{name}` ({type_name}), whose handler may then delete data"
+            );
+        }
+        format!("{}the {run} may delete `{name}` ({type_name}) with its data", cause_of_replacement(step))
+    }
+
+    /// Returns what a prompt says about the loss.
+    fn question(&self) -> Question {
+        let step = self.step;
+        let concern = if gives_up_store(step) {
+            "these resources may switch from another stack's resource with data to a new, empty one:"
+        } else if abandons_data(step) {
+            "it may put an empty stateful resource in the place of"
+        } else {
+            "it may delete the data in"
+        };
+        Question {
+            concern: concern.to_owned(),
+            subject: self.stack.paths.get(&step.address).cloned().unwrap_or_else(|| self.qualified_name()),
+            consent: Consent::AllowDataLoss(self.qualified_name()),
+        }
     }
 }
 
 impl RunPlan<'_> {
-    /// Handles the updates for which only AWS knows whether they need a replacement, which would lose guarded data.
-    /// Such an update does not refuse the run. It gets `refuses_replacement`, so it is tried, and fails instead of
-    /// replacing its resource.
+    /// Handles the updates that may or may not need a replacement, which would lose guarded data. Such an update does
+    /// not refuse the run. It gets `refuses_replacement`, so it is tried, and fails instead of replacing its resource.
     pub(crate) fn forbid_uncertain_replacements(&mut self) {
-        let uncertain = self
-            .forbidden_losses(Scope::GuardedStacks)
-            .into_iter()
-            .filter(|loss| aws_decides_replacement(loss.step));
+        let uncertain =
+            self.forbidden_losses().into_iter().filter(|loss| has_uncertain_replacement(loss.step));
         let uncertain: Vec<_> =
             uncertain.map(|loss| (loss.stack.key().clone(), loss.step.id.clone())).collect();
         for (key, id) in uncertain {
@@ -161,27 +200,27 @@ impl RunPlan<'_> {
         }
     }
 
-    /// Returns an error for each resource whose data the plan may lose without being allowed to.
-    pub(super) fn refusals_of_losses(&self) -> Vec<Error> {
-        let losses = self.forbidden_losses(Scope::GuardedStacks);
-        if losses.is_empty() {
-            return Vec::new();
-        }
-        // The hint lists every loss, because one `--allow-data-loss` makes the next run refuse all losses
-        // that it does not name.
-        let flags: IndexSet<String> = self
-            .forbidden_losses(Scope::AllStacks)
-            .iter()
-            .map(|loss| format!("--allow-data-loss {}", loss.qualified_name()))
-            .collect();
-        let flags = Vec::from_iter(flags).join(" ");
-        losses.iter().map(|loss| self.refusal_of_loss(loss, &flags)).collect()
+    /// Whether the plan may lose data without being allowed to.
+    pub fn has_forbidden_losses(&self) -> bool {
+        !self.forbidden_losses().is_empty()
     }
 
-    /// Returns the losses in `scope` that the input does not allow.
-    fn forbidden_losses(&self, scope: Scope) -> Vec<Loss<'_>> {
+    /// Returns an error for each resource whose data the plan may lose without being allowed to.
+    pub fn refusals_of_losses(&self) -> Vec<Error> {
+        let losses = self.forbidden_losses();
+        let flag_of = |loss: &Loss<'_>| format!("--allow-data-loss {}", quoted(&loss.qualified_name()));
+        // The first hint allows all losses, so that its command is not refused for the next one.
+        let mut all_flags =
+            Some(Vec::from_iter(losses.iter().map(flag_of).collect::<IndexSet<_>>()).join(" "));
+        losses
+            .iter()
+            .map(|loss| self.refusal_of_loss(loss, &all_flags.take().unwrap_or_else(|| flag_of(loss))))
+            .collect()
+    }
+
+    fn forbidden_losses(&self) -> Vec<Loss<'_>> {
         let guarded_losses: Vec<Loss<'_>> =
-            self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, scope)).collect();
+            self.stacks.iter().flat_map(|stack| self.guarded_losses(stack)).collect();
         guarded_losses.iter().filter(|loss| !self.allows_loss(loss, &guarded_losses)).copied().collect()
     }
 
@@ -199,13 +238,13 @@ impl RunPlan<'_> {
                 return true;
             }
         }
-        false
+        loss.names().matches_pattern(address, &self.guards)
     }
 
     /// Returns the guarded losses of a stack, including those that the input allows.
-    fn guarded_losses<'p>(&self, stack: &'p StackPlan, scope: Scope) -> Vec<Loss<'p>> {
-        let guards_data = scope == Scope::AllStacks || self.guards.guards_data(stack.key());
-        let is_guarded = |step: &&Step| (guards_data && loses_data(step)) || is_always_guarded(stack, step);
+    fn guarded_losses<'p>(&self, stack: &'p StackPlan) -> Vec<Loss<'p>> {
+        let guarded_data = GuardedData::of(stack, &self.guards);
+        let is_guarded = |step: &&Step| guarded_data.is_lost_by(step) || is_always_guarded(stack, step);
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
 
         // A companion is not listed separately if the resource that it empties is listed. So `--allow-data-loss` has to
@@ -256,6 +295,13 @@ impl RunPlan<'_> {
             );
         }
 
+        if step.operation == Operation::Replace && step.why.iter().any(|path| path == "ImageId") {
+            return Some(
+                "to keep the server, give it the image that it has now, as with `MachineImage.genericLinux`; otherwise "
+                    .to_owned(),
+            );
+        }
+
         if step.operation == Operation::Replace && abandons_data(step) {
             return Some(format!(
                 "to keep using the current resource, undo that change. If you meant to return to the resource of an earlier \
@@ -269,13 +315,19 @@ impl RunPlan<'_> {
             return Some(format!("leave it in AWS with {}, or ", release_command(key, leftover)));
         }
 
-        if self.moves.offered.iter().any(|offer| offer.leaves(key) && offer.from.logical_id == *id) {
+        if self.offers_to_move(loss) {
             return Some(
                 "if the resource was only renamed or moved, keep it with `--moves auto`; otherwise "
                     .to_owned(),
             );
         }
 
+        if self.config.action() == Action::Rollback {
+            return Some(
+                "to keep it, deploy the earlier app with this resource instead of rolling back; otherwise "
+                    .to_owned(),
+            );
+        }
         let leaves_stack = matches!(step.operation, Operation::Delete | Operation::Retain);
         leaves_stack.then(|| {
             "to keep it, put it back into the app; if you only renamed or moved its construct, list \
@@ -284,36 +336,48 @@ impl RunPlan<'_> {
         })
     }
 
+    /// Whether `--moves auto` would keep the resource.
+    fn offers_to_move(&self, loss: &Loss<'_>) -> bool {
+        let mut offers = self.moves.offered.iter();
+        offers.any(|offer| offer.leaves(loss.stack.key()) && offer.from.logical_id == loss.step.address)
+    }
+
     /// Returns the error for one loss. `flags` has the `--allow-data-loss` flags for all losses of the run.
     fn refusal_of_loss(&self, loss: &Loss<'_>, flags: &str) -> Error {
         let key = loss.stack.key();
         let step = loss.step;
         let how_to_keep = self.how_to_keep(loss).unwrap_or_default();
 
-        Error::new(Code::DataLossRefused, loss.message())
+        let error = Error::new(Code::DataLossRefused, loss.message())
             .hint(format!("{how_to_keep}allow the loss with `{flags}`"))
             .detail("stack", key.stack.as_str())
             .detail("region", key.region.as_str())
-            .detail("logicalId", &step.address)
+            .detail("logicalId", &step.address);
+
+        let mut hinted_flags = vec![flags.to_owned()];
+        if self.offers_to_move(loss) {
+            hinted_flags.push("--moves auto".to_owned());
+        }
+        let error = with_flags(error, hinted_flags);
+
+        let needs_flag = self.guards.is_strict_about_data(key) || is_always_guarded(loss.stack, step);
+        if needs_flag { error } else { loss.question().add_to(error) }
     }
 }
 
-/// Whether a step is a guarded loss even if nothing protects the data of its stack.
-fn is_always_guarded(stack: &StackPlan, step: &Step) -> bool {
-    // CloudFormation refuses any change of a type, so nobody expects one to lose data.
-    if let Some(store) = retyped_store(step) {
-        // A rollback may undo a change of type. It is then meant to remove the store, which the earlier deploy did not
-        // have.
-        let rollback = stack.deployment().and_then(|deployment| deployment.stack.rollback_resources());
-        let undoes_change_of_type = rollback.is_some_and(|resources| !resources.had_at(&step.id, store));
-        if !undoes_change_of_type {
-            return true;
-        }
+/// Returns the beginning of a message about a replacement, which names the properties that force it.
+fn cause_of_replacement(step: &Step) -> String {
+    if step.operation == Operation::Replace && !step.why.is_empty() && !step.is_forced() {
+        format!("because of the change to {}, ", step.why.join(", "))
+    } else {
+        String::new()
     }
+}
 
-    // A destroy is meant to remove everything, so only a deploy is checked for protected and moved resources.
-    let is_deploy = stack.deployment().is_some();
-    is_deploy && (breaks_protection(step) || reverses_move(step, stack.record()))
+/// Whether a step of a deploy reaches data that neither a prompt nor the expiry of its stack can give up. A destroy is
+/// meant to remove everything.
+fn is_always_guarded(stack: &StackPlan, step: &Step) -> bool {
+    stack.deployment().is_some() && (breaks_protection(step) || may_empty_moved_store(step, stack.record()))
 }
 
 /// Whether the resource of `step` is a companion that empties the resource of one of `steps`.

@@ -106,6 +106,8 @@ pub struct ExternalState<'s> {
     /// The response of the review function, or the reason why its call has failed. It is `None` until the function in
     /// [`Verdict::reviewer`](crate::run::plan::Verdict::reviewer) has been called.
     pub review: Option<Result<Value, String>>,
+    /// Those of the [notes about commits](RunPlan::keys_of_commit_notes) that exist.
+    pub commit_notes: super::commits::CommitNotes,
     /// The time at which the plan is checked.
     pub now: Timestamp,
 }

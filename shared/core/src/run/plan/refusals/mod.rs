@@ -5,6 +5,7 @@
 
 mod alarms;
 pub(super) mod bound;
+pub(super) mod commits;
 pub(super) mod consumers;
 mod data;
 pub(super) mod dependents;

@@ -1,13 +1,14 @@
 //! Refuses plans that violate the ownership or the protection of a stack or resource. `judge` calls these checks.
 //!
-//! A run must not delete a resource that CloudFormation also manages, change the owning app of a stack that is only a
-//! dependency, let an imported resource expire, or move data to a stack that the installation's rules do not protect.
+//! A run must not delete a resource that CloudFormation also manages, change a stack of another app without
+//! consent, let an imported resource expire, or move data to a stack that the installation's rules do not protect.
 
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::next_command::NextCommand;
 use crate::resource_types::{holds_data, holds_data_of_app};
-use crate::run::plan::{ExternalState, RunPlan, StackPlan};
+use crate::run::guards::consent::{Consent, Question, with_flags};
+use crate::run::plan::{Deployment, ExternalState, RunPlan, StackPlan};
 use crate::run::{Action, StackReason};
 use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::stack_plan::removal::losses::destroys_data;
@@ -45,6 +46,8 @@ impl StackPlan {
 
         // A pending delete, such as the old resource of an earlier replacement, counts only if it is such a leftover.
         steps.retain(|step| !step.is_pending_delete() || is_leftover_needing_consent(step));
+        // cdkd itself manages these through a CloudFormation stack, and deletes them through it.
+        steps.retain(|step| step.before.as_ref().is_none_or(|state| state.stack().is_none()));
         let needs_check = self.reason().leaves() || steps.iter().any(|step| destroys_data(step));
         if !needs_check {
             return Vec::new();
@@ -90,10 +93,51 @@ impl RunPlan<'_> {
             .map(|(key, shared)| owned_by_cloudformation_error(key, shared))
             .collect();
         errors.extend(self.stacks.iter().filter_map(refusal_if_dependency_changed_owner));
+        errors.extend(self.refusals_of_stacks_of_other_apps());
         if self.config.action() == Action::Expire {
             errors.extend(self.stacks.iter().flat_map(refusals_of_imported_resources));
         }
         errors.extend(self.refusals_of_lost_protections());
+        errors
+    }
+
+    /// Refuses to take a stack from the app that owns it, or to change it as a dependency, unless `--take-over` names it.
+    fn refusals_of_stacks_of_other_apps(&self) -> Vec<Error> {
+        let stacks: Vec<_> = self
+            .deployments()
+            .filter_map(|deployment| Some((deployment, other_owner(deployment)?)))
+            .collect();
+        let flags: Vec<String> = stacks
+            .iter()
+            .map(|(deployment, _)| format!("--take-over {}", deployment.stack.key().stack))
+            .collect();
+        let flags = flags.join(" ");
+
+        let mut errors = Vec::new();
+        for (deployment, owner) in stacks {
+            let key = deployment.stack.key();
+            let mut hinted_flags = vec![flags.clone()];
+            let how_to_leave = if deployment.stack.reason() == StackReason::Dependency {
+                hinted_flags.push("--exclusively".to_owned());
+                "it is only a dependency, which you can leave alone with `--exclusively`".to_owned()
+            } else {
+                format!(
+                    "if this is that app, add `--app-name {owner}`; if it is another, give its stack another name"
+                )
+            };
+            let error = Error::new(
+                Code::ApprovalRequired,
+                format!("{key} belongs to the app `{owner}`, and this deploy is of another app"),
+            )
+            .hint(format!("{how_to_leave}; or take the stack over with `{flags}`"))
+            .detail("stack", key.stack.as_str());
+            let question = Question {
+                concern: "it changes which app owns".to_owned(),
+                subject: key.stack.to_string(),
+                consent: Consent::TakeOver(key.stack.to_string()),
+            };
+            errors.push(question.add_to(with_flags(error, hinted_flags)));
+        }
         errors
     }
 
@@ -135,6 +179,15 @@ impl RunPlan<'_> {
     }
 }
 
+/// Returns the app from which a deploy would take a stack, or whose stack it would change, without consent.
+fn other_owner(deployment: &Deployment) -> Option<String> {
+    let config = &deployment.stack.stack.inputs.config;
+    let owner = deployment.stack.record.deploy()?.app?.name;
+    let changes_owner = config.app.as_ref().is_none_or(|app| app.name != owner);
+    let needs_consent = changes_owner || (config.is_of_other_app && deployment.has_changes());
+    (needs_consent && config.is_from_app() && !config.takes_over).then_some(owner)
+}
+
 fn owned_by_cloudformation_error(key: &RecordKey, shared: &SharedWithCloudFormation) -> Error {
     let SharedWithCloudFormation { physical_id, owner } = shared;
     let name = &key.stack;
@@ -166,7 +219,7 @@ fn refusal_if_dependency_changed_owner(stack: &StackPlan) -> Option<Error> {
     let last_deploy = stack.record().deploy().filter(|deploy| deploy.deployed)?;
     let current_owner = last_deploy.app.map(|app| app.name);
     let owner_at_selection = config.app.as_ref().map(|app| app.name.clone());
-    (current_owner != owner_at_selection).then(|| {
+    (current_owner != owner_at_selection && !config.takes_over).then(|| {
         let message = format!(
             "this deploy includes {} as a dependency, but another CDK app deployed that stack while this \
          deploy was starting. This deploy is stopped, so that it does not overwrite the stack",

@@ -26,7 +26,7 @@ use crate::stack_plan::{Operation, Step};
 use crate::state::{Origin, Record, ResourceState};
 
 /// The records of the stacks outside of the run whose values a stack of the run stops using.
-pub(crate) type FormerProducers = BTreeMap<RecordKey, Record>;
+pub type FormerProducers = BTreeMap<RecordKey, Record>;
 
 /// A store that the app has not used yet.
 struct NewStore {
@@ -129,7 +129,7 @@ impl NewStore {
 
 impl Deployment {
     /// Returns the stacks of which this stack stops using a value.
-    pub(crate) fn former_producers(&self) -> BTreeSet<RecordKey> {
+    pub fn former_producers(&self) -> BTreeSet<RecordKey> {
         let mut ending_reads = RecordedReads::default();
         for (_, record) in self.stack.records() {
             let reads = RecordedReads::from_record(record).unwrap_or_default();

@@ -178,7 +178,7 @@ impl RunPlan<'_> {
                 .map(|ambiguity| AmbiguousMove::new(&ambiguity.type_name, &ambiguity.from, &ambiguity.to))
                 .collect(),
             importers: if changes_exports { self.importers_in(&key.region) } else { BTreeMap::new() },
-            unnamed_stage: stack.stack.inputs.config.unnamed_stage.clone(),
+            replaced_commit: self.commit_to_ask_about(deployment),
             ..stack.view_context(planned, &deployment.consumers(external))
         }
     }

@@ -25,12 +25,14 @@ use std::collections::BTreeSet;
 pub(super) use self::completion::{is_complete, is_confirmed, present_revision};
 use super::target::{NamedStacks, ReadRun};
 use super::way_back::imported_ids;
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
 use crate::run::documents::deploy_summary::DeploySummary;
 use crate::run::documents::history::StoredEntry;
+use crate::run::guards::consent::with_flags;
+use crate::text::format_time;
 
 /// Reads the documents of which the [`Log`] only has the keys.
 pub trait LogReader {
@@ -58,6 +60,28 @@ pub struct Attempts<'l> {
 }
 
 impl<'l> Attempts<'l> {
+    /// Refuses to undo a deploy that has succeeded. For example, a script runs `deploy || rollback`, and the deploy is
+    /// refused before any change. The last deploy is then the last good release.
+    ///
+    /// # Errors
+    /// Returns `ApprovalRequired`, and the errors of the reader.
+    pub async fn check_has_failed<R: LogReader>(&self, log: &Log, reader: &R) -> Result<(), R::Error> {
+        let (run, summary) = &self.last;
+        if !is_complete(run, summary, log, reader).await? {
+            return Ok(());
+        }
+        let message = format!(
+            "nothing was rolled back, because the last deploy has succeeded: `{}` of {}{}",
+            run.name,
+            format_time(run.at),
+            summary.claims.as_suffix()
+        );
+        let flag = format!("--to {}", run.point(true).name());
+        let error = Error::new(Code::ApprovalRequired, message)
+            .hint(format!("if you mean to undo that deploy, say so with `{flag}`"));
+        Err(with_flags(error, vec![flag]).into())
+    }
+
     pub const fn only(last: ReadRun<'l>) -> Self {
         Self { last, earlier: Vec::new() }
     }

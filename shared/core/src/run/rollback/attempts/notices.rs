@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use super::{Attempts, LogReader, RunEntry, entries_of};
-use crate::input::options::OnDataLoss;
 use crate::name::RecordKey;
 use crate::revision::history::RunKind;
 use crate::revision::log::{Log, LoggedRun};
@@ -26,7 +25,6 @@ impl<'l> Attempts<'l> {
     pub async fn notice_if_nothing_to_undo<R: LogReader>(
         &self,
         named: &NamedStacks,
-        on_data_loss: OnDataLoss,
         log: &'l Log,
         reader: &R,
     ) -> Result<Option<String>, R::Error> {
@@ -57,7 +55,7 @@ impl<'l> Attempts<'l> {
                 listed(&stack_names),
                 failed.name,
                 listed(&Vec::from_iter(still_changed)),
-                self.advice_to_roll_back(failed, on_data_loss, log, reader).await?
+                self.advice_to_roll_back(failed, log, reader).await?
             )));
         }
 
@@ -69,7 +67,7 @@ impl<'l> Attempts<'l> {
             live.name,
             format_time(live.at),
             reader.read_summary(live).await?.claims.as_suffix(),
-            self.advice_to_roll_back(live, on_data_loss, log, reader).await?
+            self.advice_to_roll_back(live, log, reader).await?
         )))
     }
 
@@ -89,7 +87,6 @@ impl<'l> Attempts<'l> {
     async fn advice_to_roll_back<R: LogReader>(
         &self,
         run: &LoggedRun,
-        on_data_loss: OnDataLoss,
         log: &'l Log,
         reader: &R,
     ) -> Result<String, R::Error> {
@@ -108,7 +105,7 @@ impl<'l> Attempts<'l> {
                 }
 
                 let summary = reader.read_summary(run).await?;
-                rollback_advice(&stacks, &before, &summary, on_data_loss)
+                rollback_advice(&stacks, &before, &summary)
             }
             Some(way_back) if way_back.stacks().iter().all(|key| !changed_since.contains(key)) => {
                 format!("; {}", way_back.advice())
@@ -135,12 +132,7 @@ impl<'l> Attempts<'l> {
 
 /// Returns a clause with the command that rolls `stacks` back to before the run `before`. The clause names the stacks
 /// that this would destroy, because they are new in the deploy of `summary`.
-fn rollback_advice(
-    stacks: &BTreeSet<RecordKey>,
-    before: &str,
-    summary: &DeploySummary,
-    on_data_loss: OnDataLoss,
-) -> String {
+fn rollback_advice(stacks: &BTreeSet<RecordKey>, before: &str, summary: &DeploySummary) -> String {
     let is_new = |key: &&RecordKey| summary.stack(key).is_some_and(|stack| stack.is_new);
     let new_stack_names: Vec<&str> = stacks.iter().filter(is_new).map(|key| key.stack.as_str()).collect();
     let destroy_clause = if new_stack_names.is_empty() {
@@ -149,9 +141,5 @@ fn rollback_advice(
         format!(", which destroys {}", listed(&new_stack_names))
     };
 
-    let mut command = command_to_undo_run(stacks, before);
-    if on_data_loss == OnDataLoss::Refuse {
-        command = command.with_switch("--refuse-data-loss");
-    }
-    format!("; to roll that back{destroy_clause}, run {command}")
+    format!("; to roll that back{destroy_clause}, run {}", command_to_undo_run(stacks, before))
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use super::ReadRun;
 use crate::error::Result;
 use crate::name::RecordKey;
-use crate::references::abridged;
 use crate::revision::log::{Log, LoggedRun};
 use crate::run::documents::deploy_summary::LoggedStack;
 use crate::run::rollback::refusal;
+use crate::text::abridged;
 
 /// How many apps, and how many stacks of each, a refusal names.
 const MAX_LISTED: usize = 5;

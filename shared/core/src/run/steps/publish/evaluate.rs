@@ -72,6 +72,7 @@ impl Evaluation {
     ) -> Result<Self> {
         let sources = ValueSources { resources: &Recorded(record), imports: &plan.imports };
         let config = &bound.inputs.config;
+        let revision = bound.revision(plan.proxy.as_ref().map_or_default(|proxy| proxy.settings))?.encode();
 
         let mut stacks = BTreeMap::new();
         for (path, stack) in tree.stacks() {
@@ -95,6 +96,11 @@ impl Evaluation {
                 deploy.app.clone_from(&config.app);
                 deploy.rollback_triggers = config.rollback_triggers(record);
                 deploy.expires_at = config.expires_at(record).map(Timestamp::as_millis);
+                // The commit changes only with the revision, so that an unchanged stack needs no write.
+                let Deploy { commit: live, revision: live_revision, .. } =
+                    record.deploy().unwrap_or_default();
+                let keeps_revision = live_revision.as_ref() == Some(&revision.digest);
+                deploy.commit = if keeps_revision { live } else { config.commit_after(live) };
                 reads.depends_on = plan.imports.order_only_dependencies(&config.depends_on);
             }
 
@@ -107,11 +113,10 @@ impl Evaluation {
         }
 
         let imported_fingerprints = fingerprints_of_imported(plan, bound, record);
-        let revision = bound.revision(plan.proxy.as_ref().map_or_default(|proxy| proxy.settings))?;
         Ok(Self {
             imported_fingerprints,
             is_rollback: bound.inputs.config.rollback_resources.is_some(),
-            revision: Some(revision.encode()),
+            revision: Some(revision),
             ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
         })
     }

@@ -9,25 +9,18 @@ use crate::input::moves::MoveResources;
 use crate::references::export_state::DroppedExports;
 use crate::references::planned_stacks::PlannedStacks;
 use crate::resource_types::facts;
-use crate::run::Run;
 use crate::run::documents::config::DeployTask;
 use crate::run::moves::{Move, Mover};
 use crate::run::stack::UnplannedStack;
 use crate::safeguard::Safeguard;
 
-/// Whether a run searches even if nobody has asked for moves, so that it can offer them. It does if it is a dry run, or
-/// may stop to ask the user.
-pub const fn makes_offers(run: &Run, task: &DeployTask) -> bool {
-    run.dry_run || task.guards.stops_to_ask
-}
-
-/// Whether a run may have moves to make or to offer.
-pub fn needs_search(run: &Run, task: &DeployTask, stacks: &[UnplannedStack]) -> bool {
+/// Whether a run may have moves to make.
+pub fn needs_search(task: &DeployTask, stacks: &[UnplannedStack]) -> bool {
     let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
     let is_rollback = stacks.iter().any(|stack| stack.rollback_resources().is_some());
     let is_asked = task.requests.moves != MoveResources::default();
 
-    makes_offers(run, task) || is_unfinished || is_rollback || is_asked
+    is_unfinished || is_rollback || is_asked
 }
 
 /// Returns the moves to offer: all of `found`, or none if all are harmless. `found` are the moves that the search has

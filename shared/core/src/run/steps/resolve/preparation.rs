@@ -132,7 +132,7 @@ impl Preparation {
 
     /// Returns the response. `run` has the digests of the new documents.
     pub fn into_response(self, run: Run, config: &RunConfig) -> PrepareResponse {
-        let needs = self.unchanged.needs_past_unchanged_stacks(&config.levels);
+        let needs = self.unchanged.needs_past_unchanged_stacks(&config.turns());
         let move_count = self.prepared.moves.len();
 
         PrepareResponse {

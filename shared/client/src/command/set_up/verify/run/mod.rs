@@ -134,7 +134,9 @@ impl ScenarioRun<'_> {
 
     /// Returns the input of a deploy of the scenario's stacks.
     fn input(&self, assembly: &str) -> Value {
-        let mut input = json!({ "assembly": assembly, "stacks": self.scenario.prefixed_stacks(self.prefix) });
+        // The stacks are samples that `verify` has created itself.
+        let stacks = self.scenario.prefixed_stacks(self.prefix);
+        let mut input = json!({ "assembly": assembly, "stacks": stacks, "allowDataLoss": ["**"] });
         if self.scenario.kind == ScenarioKind::OneStackAtATime {
             input["options"] = json!({ "stackConcurrency": 1 });
         }

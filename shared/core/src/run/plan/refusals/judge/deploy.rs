@@ -34,6 +34,9 @@ impl Judge<'_> {
         let stranded = plan.stranded_snapshots();
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
 
+        self.verdict.refuse(plan.refusal_of_older_commit(self.external));
+        self.verdict.commit_notes = plan.commit_notes(self.external);
+
         self.check_moves_of_leaving_stacks();
         // The *basis* of a stack is what its plan was made from. A saved plan is valid only while that is unchanged.
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
@@ -114,7 +117,7 @@ impl Judge<'_> {
             allowed_leftovers: deployment.stack.allowed_leftovers.clone(),
             held_by_leftovers: deployment.stack.held_by_leftovers.clone(),
             retire: deployment.stack.exports_to_retire.clone(),
-            bound: Bound::from_plan(&plan.guards, stack.plan()),
+            bound: Some(Bound::from_plan(&plan.guards, stack)),
             permissions: ReviewedPermissions::from_plan(&plan.guards, stack),
             inherited_expiry: deployment.stack.inherited_expiry,
             users: plan.users_of_deleted_resources(stack),
@@ -142,6 +145,8 @@ fn check_side_effects(task: &DeployTask, deployment: &Deployment) -> Result<()> 
     if task.requests.only_forgets {
         check_only_forgets(&planned.plan)?;
         stack.check_giving_up(&planned.plan)?;
+    } else if task.requests.only_imports {
+        check_only_imports(&planned.plan)?;
     } else {
         stack.check_revert(&planned.plan)?;
     }
@@ -162,4 +167,20 @@ fn check_only_forgets(plan: &Plan) -> Result<()> {
         plan.key, step.address
     );
     Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this command again"))
+}
+
+/// Refuses all changes in a run that should only import resources. Such a run deploys the template of the last
+/// successful deploy with these resources, so a change comes from elsewhere, as from a parameter or a failed deploy.
+fn check_only_imports(plan: &Plan) -> Result<()> {
+    let changes_aws =
+        |step: &&Step| !matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Check);
+    let Some(step) = plan.steps().find(changes_aws) else { return Ok(()) };
+    let message = format!(
+        "an import changes nothing else, but {} also has a change of `{}` to make",
+        plan.key, step.address
+    );
+    Err(Error::new(Code::InvalidInput, message).hint(
+        "first deploy the app without the resources to import; or deploy it with `--adopt`, which imports them and \
+         makes all other changes too",
+    ))
 }

@@ -23,11 +23,9 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::edges::Edges;
 use crate::references::scan;
-use crate::run::documents::config::{StackConfig, Task};
+use crate::run::documents::config::Task;
 use crate::run::id_in_run;
-use crate::run::plan::{ExternalState, Prediction, PreparedStack, RunPlan};
-use crate::run::selection::Records;
-use crate::state::Record;
+use crate::run::plan::{CommitNotes, ExternalState, Prediction, PreparedStack, RunPlan};
 
 const HINT_OF_DESTROY: &str =
     "run the command with `--dry-run`, which prints a plan and its id; then give that id to `--plan`";
@@ -46,6 +44,8 @@ pub struct Verdict {
     /// The ARN of the administrator's review function, if it still has to be asked. The plan is then judged again
     /// with its response.
     pub reviewer: Option<String>,
+    /// What a deploy has to store about its commit, for the stacks that it does not change.
+    pub commit_notes: CommitNotes,
 }
 
 #[derive(Debug)]
@@ -111,29 +111,6 @@ pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
         judge.add_predictions();
     }
     judge.verdict
-}
-
-/// Demands an approval if a deploy takes stacks from the apps that own them. The records alone show that, so this
-/// check runs before assets are published, locks are taken or a plan is made. It is no part of `judge`: the function
-/// `read-assembly` calls it if the input has `keep_owners`.
-pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
-    let mut stacks_changing_owner = Vec::new();
-    for (key, record) in records {
-        let Some(owner) = record.as_ref().and_then(Record::deploy).and_then(|deploy| deploy.app) else {
-            continue;
-        };
-        let Some(stack) = stacks.iter().find(|stack| stack.key() == *key) else { continue };
-
-        let has_same_owner = stack.app.as_ref().is_some_and(|app| app.name == owner.name);
-        if !has_same_owner {
-            stacks_changing_owner.push(key.stack.to_string());
-        }
-    }
-
-    if stacks_changing_owner.is_empty() {
-        return Ok(());
-    }
-    Err(needs_approval(&format!("it changes which app owns {}", stacks_changing_owner.join(", "))))
 }
 
 fn needs_approval(reason: &str) -> Error {

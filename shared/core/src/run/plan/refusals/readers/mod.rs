@@ -37,12 +37,13 @@ use crate::next_command::NextCommand;
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::export_state::root_stack_of;
 use crate::references::readers::{self, Reader};
-use crate::references::{abridged, scan};
+use crate::references::scan;
 use crate::run::Action;
 use crate::run::guards::plan_outline::PlanOutline;
 use crate::run::guards::saved_plan::Basis;
 use crate::run::plan::{Deployment, ExternalState, RunPlan, StackPlan};
 use crate::stack_plan::view::{self, ReaderEffect};
+use crate::text::abridged;
 
 /// How many stacks a message names.
 const MAX_LISTED: usize = 20;

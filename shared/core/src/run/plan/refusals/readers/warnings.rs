@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use super::MAX_LISTED;
 use crate::name::RecordKey;
-use crate::references::abridged;
 use crate::references::edges::Extract;
 use crate::references::export_state::root_stack_of;
 use crate::references::readers;
 use crate::run::plan::{ExternalState, RunPlan, StackPlan};
 use crate::stack_plan::view::{self, ReaderEffect};
 use crate::state::Record;
+use crate::text::abridged;
 
 impl RunPlan<'_> {
     /// Returns a warning for each affected reader. A real run needs these, because nobody sees its plan.
