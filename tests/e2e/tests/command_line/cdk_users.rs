@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use cdkd_e2e::{App, QUEUE, Stack, consumer, producer, producer_of, setting, world};
+use cdkd_e2e::{App, QUEUE, Stack, producer, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 

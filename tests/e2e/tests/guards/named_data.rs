@@ -200,6 +200,28 @@ fn an_address_and_an_archive_are_data_too() {
 }
 
 #[test]
+fn a_server_keeps_its_disk_when_its_image_parameter_changes() {
+    let world = world();
+    let set_image = |image: &str| {
+        let parameter =
+            json!({ "Name": "/images/latest", "Type": "String", "Value": image, "Overwrite": true });
+        world.aws.api().json(Json::Ssm, "PutParameter", &parameter).unwrap();
+    };
+    let app = || {
+        let server = json!({ "Type": "AWS::EC2::Instance", "Properties": { "ImageId": { "Ref": "Image" } } });
+        let image = json!({ "Type": "AWS::SSM::Parameter::Value<String>", "Default": "/images/latest" });
+        Stack::new("Imaged", &json!({ "Parameters": { "Image": image }, "Resources": { "Server": server } }))
+    };
+    set_image("ami-1");
+    world.deploy(app());
+    let server = world.physical_id("Imaged", "Server");
+
+    set_image("ami-2");
+    cdkd_e2e::says(&world.try_deploy(app()).refused("DataLossRefused"), &["ImageId", "Imaged.Server"]);
+    assert_eq!(world.physical_id("Imaged", "Server"), server);
+}
+
+#[test]
 fn each_type_that_a_construct_above_l1_writes_is_decided() {
     let mut script = Command::new(node::program().unwrap());
     script

@@ -137,6 +137,7 @@ fn data_does_not_move_out_of_its_protection_unasked() {
     let moved = || app(json!({}), json!({ "Q": queue() }));
     let refusal = world.deploy_with(moved(), json!({ "moveResources": "auto" })).refused("DataLossRefused");
     assert!(refusal.to_string().contains("would lose its protection"), "{refusal}");
+    world.deploy_with(moved(), json!({ "allowDataLoss": ["**"] })).refused("DataLossRefused");
     world.deploy_with(moved(), json!({ "moveResources": "auto", "allowDataLoss": ["Guarded.Q"] })).output();
     assert!(has_marker(&world, "Open", "Q", &url));
 }

@@ -89,10 +89,14 @@ fn s20_custom_resources_are_made_changed_replaced_and_deleted() {
     assert_eq!(asked["OldResourceProperties"]["Size"], "3");
     assert_eq!(given(&world, "/custom/out"), r#"4:["true",{"Deep":"1.5"}]"#);
 
-    // Another physical id is another resource. The old one is deleted once nothing refers to it any more.
+    // Another physical id is another resource. The old one may have data, and is deleted only if it is named.
+    let run = world.deploy(app("two", 4));
+    assert!(run.says("`thing-one` of `Thing` was replaced") && run.says("--allow-data-loss Custom.Thing"));
     world.deploy(app("two", 4));
-    let asked = handler.seen().remove(1);
-    assert_eq!(handler.take(), ["Update thing-one", "Delete thing-one"]);
+    assert_eq!(handler.take(), ["Update thing-one"]);
+    world.deploy_with(app("two", 4), json!({ "allowDataLoss": ["Custom.Thing"] })).output();
+    let asked = handler.seen().remove(0);
+    assert_eq!(handler.take(), ["Delete thing-one"]);
     assert_eq!(asked["ResourceProperties"]["Name"], "one", "as it was made");
     assert_eq!(given(&world, "/custom/ref"), "thing-two/dotted");
     assert_eq!(world.row("Custom", "Thing")["physicalId"], "thing-two");
@@ -114,8 +118,11 @@ fn s20_custom_resources_are_made_changed_replaced_and_deleted() {
     assert_eq!(handler.take(), ["Update thing-two", "Update thing-two"]);
     forgotten(&world);
 
+    world.deploy_with(app("four", 4), json!({ "allowDataLoss": ["Custom.*"] })).output();
+    assert_eq!(handler.take(), ["Update thing-two", "Delete thing-two"]);
+
     world.destroy("Custom");
-    assert_eq!(handler.take(), ["Delete thing-two"]);
+    assert_eq!(handler.take(), ["Delete thing-four"]);
     world.check_not_on_record("Custom");
     forgotten(&world);
 }

@@ -17,7 +17,7 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::{Engine, affected_identities};
+use crate::lifecycle::engine::{Engine, affected_identities, return_if_unfinished};
 use crate::lifecycle::steps::StepEnd;
 use crate::next_command::NextCommand;
 use crate::protocol::recorded::RecordedResource;
@@ -26,7 +26,9 @@ use crate::resource_types::is_stateless;
 use crate::schema::is_custom;
 use crate::stack_plan::identity::PhysicalResource;
 use crate::stack_plan::ownership::{Ownership, is_provably_same};
-use crate::stack_plan::removal::leftovers::{needs_consent, release_command, removal_hint};
+use crate::stack_plan::removal::leftovers::{
+    REPLACED_BY_HANDLER, needs_consent, release_command, removal_hint, warning_of_replaced_by_handler,
+};
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
@@ -36,6 +38,10 @@ use crate::template::DeletionPolicy;
 /// so its dependencies are deleted, as in CloudFormation.
 fn end_of_postponed_delete(leftover: &RecordedResource) -> StepEnd {
     if leftover.state.is_custom_leftover() { StepEnd::Unchanged } else { StepEnd::Postponed }
+}
+
+fn keeps_failing(error: &Error) -> String {
+    format!("its delete keeps failing: {}", error.message())
 }
 
 impl Engine<'_> {
@@ -56,6 +62,10 @@ impl Engine<'_> {
             return Ok(end_of_postponed_delete(&leftover));
         }
 
+        if plan.spared_leftovers.keeps_replaced_by_handler(step) && !self.removes_whole_stack() {
+            return Box::pin(self.keep_replaced_by_handler(step, plan)).await;
+        }
+
         let error = match self.delete(step).await {
             Err(error) => error,
             end => return end,
@@ -74,12 +84,29 @@ impl Engine<'_> {
         let loses_handler =
             leftover.state.is_custom_leftover() && !plan.keeps_handler_of(&leftover.state, &self.record());
         if self.removes_whole_stack() || loses_handler {
-            return self.abandon(&leftover, &error).await;
+            return self.abandon(&leftover, &keeps_failing(&error)).await;
         }
 
         self.log
             .warn(&leftover.address, format!("{}; {}", error.message(), self.hint_of_leftover(&leftover)));
         Ok(end_of_postponed_delete(&leftover))
+    }
+
+    /// Turns the old resource of a step into a leftover, or abandons it if its handler leaves the stack.
+    async fn keep_replaced_by_handler(&self, step: &Step, plan: &Plan) -> Result<StepEnd> {
+        let planned = RecordedResource::from_delete_step(step);
+        let Some(old) = planned.and_then(|planned| self.latest_entry(&planned)) else {
+            return Ok(StepEnd::Unchanged);
+        };
+        if !plan.keeps_handler_of(&old.state, &self.record()) {
+            return self.abandon(&old, "a `Delete` could lose data, and its handler leaves the stack").await;
+        }
+
+        self.log.warn(&old.address, warning_of_replaced_by_handler(self.key(), &old.address, &old.state));
+        let mut state = old.state.clone();
+        state.set_failed_delete(Some(REPLACED_BY_HANDLER));
+        return_if_unfinished!(self.change_record(old.changes_to_store(state)).await?);
+        Ok(StepEnd::Unchanged)
     }
 
     /// Returns the resource of a step if its delete must not be repeated in this run. `None` means that the step may go
@@ -116,7 +143,7 @@ impl Engine<'_> {
             return Err(error);
         }
 
-        self.abandon(&leftover, &error).await
+        self.abandon(&leftover, &keeps_failing(&error)).await
     }
 
     /// Like [`Self::ownership`], but asks for a proof before the delete of a stateful leftover is sent again. For
@@ -172,7 +199,7 @@ impl Engine<'_> {
     }
 
     /// Removes a leftover from the record, and warns that it stays in AWS.
-    async fn abandon(&self, leftover: &RecordedResource, error: &Error) -> Result<StepEnd> {
+    async fn abandon(&self, leftover: &RecordedResource, why: &str) -> Result<StepEnd> {
         let Some(_locked) =
             self.lock_and_recover(&affected_identities(&leftover.address, &leftover.state)).await?
         else {
@@ -180,11 +207,7 @@ impl Engine<'_> {
         };
 
         for physical in self.physical_resources(&leftover.address, &leftover.state) {
-            self.warn_that_it_stays(
-                leftover,
-                &physical,
-                &format!("its delete keeps failing: {}", error.message()),
-            );
+            self.warn_that_it_stays(leftover, &physical, why);
         }
         self.dispose(leftover, DeletionPolicy::Retain).await
     }

@@ -93,7 +93,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
         };
     }
     // The handler of any other custom resource may delete what it has created. If it has answered an update with a new
-    // physical id, the pending delete of the old one is part of that update.
+    // physical id, the clean-up decides on the pending delete of the old one.
     if schema::is_custom(state.type_name()) {
         let is_removed = matches!(step.operation, Operation::Delete | Operation::Replace) && !step.retains();
         return is_removed && !step.is_pending_delete() && delete_loses_data(state);
@@ -146,6 +146,12 @@ pub fn delete_loses_data(state: &ResourceState) -> bool {
     } else {
         holds_data_with(type_name, state.properties())
     }
+}
+
+/// Whether this is a custom resource whose handler may do anything when it gets a `Delete`.
+pub(crate) fn has_unknown_delete_handler(state: &ResourceState) -> bool {
+    let type_name = state.type_name();
+    schema::is_custom(type_name) && companion(type_name).is_none() && delete_loses_data(state)
 }
 
 /// Whether a step deletes a custom resource that names a store which has just moved. For example, a bucket has moved to

@@ -5,7 +5,7 @@
 //! the [`ReviewedPermissions`] from the first plan, and `PreparedStack::enforce` refuses the second plan if it exceeds
 //! them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use crate::error::{Error, Result, TemplateLocation};
 use crate::input::options::Approval;
 use crate::run::guards::Guards;
 use crate::run::guards::saved_plan::outdated;
-use crate::run::plan::StackPlan;
+use crate::run::plan::{RunPlan, StackPlan};
 use crate::stack_plan::removal::losses::{breaks_protection, has_uncertain_replacement};
 use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
 use crate::state::Record;
@@ -36,6 +36,9 @@ pub struct Bound {
     guarded_data: GuardedData,
     /// The ids of the approved steps that may lose guarded data, or that remove a protected resource.
     losses: Vec<ResourceAddress>,
+    /// The custom resources whose old physical ids get no `Delete`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    guarded_custom_resources: BTreeSet<ResourceAddress>,
     /// The approved creates and updates. It is `None` if the stack may create and update freely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     changes: Option<ApprovedChanges>,
@@ -51,7 +54,8 @@ struct ApprovedChanges {
 
 impl Bound {
     /// Returns the bound for a plan that has passed the guards of the run.
-    pub(crate) fn from_plan(guards: &Guards, stack: &StackPlan) -> Self {
+    pub(crate) fn from_plan(run: &RunPlan<'_>, stack: &StackPlan) -> Self {
+        let guards = &run.guards;
         // There are three levels, and each includes the next. A saved plan, for example, binds every step. The approval
         // level `Destructive` binds removals. Every run binds the losses of data.
         let plan = stack.plan();
@@ -72,6 +76,7 @@ impl Bound {
             steps: ids_of_steps(&|step| binds_removals && step.may_remove_resource()),
             guarded_data,
             losses: ids_of_steps(&|step| guarded_data.is_lost_by(step) || breaks_protection(step)),
+            guarded_custom_resources: run.guarded_custom_resources(stack),
             changes,
         }
     }
@@ -88,6 +93,8 @@ impl Bound {
         for step in &mut plan.applies {
             step.refuses_replacement |= self.has_unapproved_loss(step) && has_uncertain_replacement(step);
         }
+
+        plan.spared_leftovers.guard_custom_resources(&self.guarded_custom_resources);
 
         let mut errors = Vec::new();
         for step in plan.steps() {

@@ -11,9 +11,12 @@
 //!
 //! Each loss is refused, unless `--allow-data-loss` names it or [`GuardedData`] leaves it out.
 
+use std::collections::BTreeSet;
+
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::next_command::NextCommand;
 use crate::resource_types::companion;
@@ -27,8 +30,8 @@ use crate::stack_plan::identity::{kind_of, mentions_physical_id};
 use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
 use crate::stack_plan::removal::losses::{
-    abandons_data, breaks_protection, gives_up_store, has_uncertain_replacement, loses_data, loses_only_logs,
-    may_empty_moved_store, retyped_store,
+    abandons_data, breaks_protection, gives_up_store, has_uncertain_replacement, has_unknown_delete_handler,
+    loses_data, loses_only_logs, may_empty_moved_store, retyped_store,
 };
 use crate::stack_plan::rollback::retained::adoption_hint;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
@@ -215,6 +218,30 @@ impl RunPlan<'_> {
         losses
             .iter()
             .map(|loss| self.refusal_of_loss(loss, &all_flags.take().unwrap_or_else(|| flag_of(loss))))
+            .collect()
+    }
+
+    /// Returns the custom resources of a stack whose data is guarded and not given up. Only the handler knows whether an
+    /// update replaces such a resource, so the run is not refused for it. The clean-up keeps the old resource instead.
+    pub(super) fn guarded_custom_resources(&self, stack: &StackPlan) -> BTreeSet<ResourceAddress> {
+        if GuardedData::of(stack, &self.guards) == GuardedData::Nothing {
+            return BTreeSet::new();
+        }
+        let names = Names { key: stack.key(), paths: &stack.paths };
+        let is_unique = |address: &ResourceAddress| {
+            self.stacks.iter().filter(|other| other.record().resource(address).is_some()).count() <= 1
+        };
+        let is_given_up = |address: &ResourceAddress| {
+            let mut allowed = self.guards.data.allowed.iter();
+            allowed.any(|name| names.is_called(address, name) && (name != address || is_unique(address)))
+                || names.matches_pattern(address, &self.guards)
+        };
+
+        let record = stack.record();
+        let resources = record.resource_states().chain(record.pending_resources());
+        resources
+            .filter(|(address, state)| has_unknown_delete_handler(state) && !is_given_up(address))
+            .map(|(address, _)| address.clone())
             .collect()
     }
 

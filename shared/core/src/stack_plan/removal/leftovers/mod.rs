@@ -25,15 +25,20 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::consent::needs_consent;
-pub(crate) use self::warnings::{describe, release_command, removal_hint};
+pub(crate) use self::warnings::{describe, release_command, removal_hint, warning_of_replaced_by_handler};
 use crate::address::ResourceAddress;
 use crate::graph::reachable;
 use crate::schema::is_custom;
+use crate::stack_plan::ownership::Taint;
+use crate::stack_plan::removal::losses::has_unknown_delete_handler;
 use crate::stack_plan::rollback::resources::{RollbackResources, identity_of};
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::{Record, ResourceState};
 use crate::template::DeletionPolicy;
+
+/// Stands for the nonce of a failed delete in a leftover that its handler has replaced, and that has got no `Delete`.
+pub(crate) const REPLACED_BY_HANDLER: &str = "replacedByHandler";
 
 /// The leftovers that a run does not try to delete. Each set names its resources by their `resource_key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +52,10 @@ pub struct SparedLeftovers {
     /// another stack has failed to delete a security group in this stack's VPC. If the run replaces the VPC, the old
     /// VPC stays on record, and so does each resource whose delete waits for it.
     held: BTreeSet<String>,
+    /// The addresses of the custom resources whose data the user has not given up. If a handler answers an update with
+    /// a new physical id, the old resource becomes a leftover instead of getting a `Delete`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    guarded_custom_resources: BTreeSet<ResourceAddress>,
 }
 
 impl SparedLeftovers {
@@ -131,6 +140,20 @@ impl SparedLeftovers {
     /// Whether the resource that a step replaces stays, because a leftover of another stack holds it.
     pub fn is_held(&self, step: &Step) -> bool {
         self.held.contains(&key_of_step(step))
+    }
+
+    pub(crate) fn guard_custom_resources(&mut self, addresses: &BTreeSet<ResourceAddress>) {
+        self.guarded_custom_resources.clone_from(addresses);
+    }
+
+    /// Whether a step would send the first `Delete` for a resource that its handler has replaced, without consent.
+    pub(crate) fn keeps_replaced_by_handler(&self, step: &Step) -> bool {
+        let was_in_use =
+            |old: &ResourceState| Taint::from_state(old).is_none() && old.failed_delete().is_none();
+        step.operation == Operation::Delete
+            && step.is_pending_delete()
+            && self.guarded_custom_resources.contains(&step.address)
+            && step.before.as_ref().is_some_and(|old| has_unknown_delete_handler(old) && was_in_use(old))
     }
 
     fn is_postponed(&self, step: &Step) -> bool {

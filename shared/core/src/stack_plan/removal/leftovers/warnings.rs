@@ -1,7 +1,7 @@
 //! Words the warnings about spared leftovers, and the hints on how to get rid of one. Start at
 //! `Plan::warnings_of_leftovers`.
 
-use super::{SparedLeftovers, needs_consent};
+use super::{REPLACED_BY_HANDLER, SparedLeftovers, needs_consent};
 use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
@@ -26,10 +26,12 @@ impl Plan {
             let is_given_up = !spared.is_postponed(step);
             if is_given_up {
                 warnings.push(format!(
-                    "{leftover} could not be deleted earlier, and the stack no longer has its handler (the \
+                    "{leftover} was not deleted earlier, and the stack no longer has its handler (the \
                      custom resource's provider). cdkd stops tracking it; delete anything that it \
                      created yourself"
                 ));
+            } else if state.failed_delete() == Some(REPLACED_BY_HANDLER) {
+                warnings.push(warning_of_replaced_by_handler(&self.key, &step.address, state));
             } else if needs_consent(state) {
                 let hint = removal_hint(&self.key, &step.address, state);
                 warnings.push(format!(
@@ -74,6 +76,21 @@ impl Plan {
 /// Returns the words with which each warning about a leftover begins.
 pub(crate) fn describe(type_name: &str, physical_id: &str, address: &str) -> String {
     format!("the {type_name} `{physical_id}` of `{address}`")
+}
+
+pub(crate) fn warning_of_replaced_by_handler(
+    key: &RecordKey,
+    address: &ResourceAddress,
+    old: &ResourceState,
+) -> String {
+    format!(
+        "{} was replaced by its handler, which has answered an update with a new physical id. A `Delete` could lose \
+         data, so its delete stays pending until you decide: to leave it in AWS, run {}; to delete it, deploy with \
+         `--allow-data-loss {}.{address}`",
+        describe(old.type_name(), old.id(), address),
+        release_command(key, old),
+        key.stack
+    )
 }
 
 /// Returns the hint on how to get rid of a leftover that [needs consent](needs_consent).

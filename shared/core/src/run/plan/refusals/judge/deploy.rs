@@ -117,7 +117,7 @@ impl Judge<'_> {
             allowed_leftovers: deployment.stack.allowed_leftovers.clone(),
             held_by_leftovers: deployment.stack.held_by_leftovers.clone(),
             retire: deployment.stack.exports_to_retire.clone(),
-            bound: Some(Bound::from_plan(&plan.guards, stack)),
+            bound: Some(Bound::from_plan(plan, stack)),
             permissions: ReviewedPermissions::from_plan(&plan.guards, stack),
             inherited_expiry: deployment.stack.inherited_expiry,
             users: plan.users_of_deleted_resources(stack),
