@@ -67,13 +67,12 @@ pub(crate) async fn deploy(
     // Usually `prepare` has checked the run, and added it to the log of deploys. `enforce` then only fails if the new
     // plan goes beyond what was checked. A run of one stack may have skipped `prepare`, and is checked and logged here.
     let mut summary_to_log = None;
-    if prepared.is_some() {
-        prepared_stack.enforce(&mut deployment)?;
-    } else {
+    if prepared.is_none() {
         let plan = Box::pin(rounds::run::of_single_stack(reader, run, &config, stack, deployment)).await?;
         summary_to_log = DeploySummary::from_plan(&plan)?;
         (deployment, prepared_stack) = Box::pin(judge_alone(reader, writer, plan)).await?;
     }
+    prepared_stack.enforce(&mut deployment)?;
 
     // `unplanned` has what the plan was made from, such as the record and the settings of the stack.
     let Deployment { stack: unplanned, mut planned } = deployment;

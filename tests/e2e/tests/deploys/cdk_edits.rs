@@ -256,6 +256,7 @@ fn p35_a_bucket_that_stays_keeps_its_objects() {
     // A bucket that goes is still emptied first, and one flag allows that.
     let bucket = filled(2);
     cdkdctl(&world, "deploy emptied/4 --refuse-data-loss").refuses("DataLossRefused");
-    cdkdctl(&world, "deploy emptied/4 --allow-data-loss Files8E6940B8").shows("deployed");
+    cdkdctl(&world, "deploy emptied/4 --allow-data-loss Files8E6940B8 --allow-data-loss Emptied/Last")
+        .shows("deployed");
     assert!(!api.bucket_exists(&bucket).unwrap());
 }

@@ -13,7 +13,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
 use cdkd_core::assembly::stacks::glob::glob_matches;
-use cdkd_core::assembly::stacks::select::{TOP_LEVEL, find_stacks, stack_not_found_error, unambiguous_name};
+use cdkd_core::assembly::stacks::select::{find_stacks, stack_not_found_error, unambiguous_name};
 use globset::{GlobBuilder, GlobMatcher};
 
 /// Indices in [`Assembly::stacks`].
@@ -89,9 +89,6 @@ fn begins_with_list_items(after_brace: &str) -> bool {
 
 /// Returns the stacks that one word matches: by construct path, or else by stack name or artifact id.
 fn stacks_of_word(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
-    if word == TOP_LEVEL && wildcards == Wildcards::OnlyPaths {
-        return top_level(assembly);
-    }
     let by_path = match glob(word) {
         Some(matcher) => indices_where(assembly, |stack| matcher.is_match(&stack.artifact.display_name)),
         // `glob` refuses a word such as `Api.v2`. The simpler rules take its unusual characters literally.
@@ -220,7 +217,7 @@ mod tests {
 
         let table = [
             ("Web", "/Web"),
-            ("tools Dev/* * Missing", "tools Dev/* * Missing"),
+            ("tools Dev/* * Missing", "tools Dev/* /Web Europe DevTools Missing"),
             ("Dev*", "Dev*"),
             ("Dev-*", "Dev-*"),
             ("!Web", "Europe DevTools Dev/Api"),

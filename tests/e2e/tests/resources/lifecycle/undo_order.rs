@@ -28,7 +28,7 @@ fn a_new_resource_that_cannot_be_deleted_does_not_keep_the_failed_version_live()
     assert_eq!(world.held("Stuck"), "good");
     assert!(cause["details"]["rollback"]["hint"].to_string().contains("--resource hook"), "{cause}");
 
-    assert!(world.deploy(good()).says("`hook` of `Hook` could not be deleted earlier"));
+    assert!(world.deploy(good()).says("`hook` of `Hook` was not deleted earlier"));
     assert_eq!(world.deploy(good()).word(), "unchanged");
 }
 
