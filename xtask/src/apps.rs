@@ -1,5 +1,5 @@
-//! `cargo xtask apps` takes applications through their whole life on an emulator: each is planned, deployed, deployed
-//! again after its upkeep without a change, taken through a failed deploy and a rollback, and destroyed. Then nothing of it may be
+//! `cargo xtask apps` takes applications through their whole life on an emulator: each is planned, deployed, checked for
+//! dangling references, deployed again after its upkeep without a change, taken through a failed deploy and a rollback, and destroyed. Then nothing of it may be
 //! left. A table shows which came through.
 //!
 //! The snapshots of integration tests, such as those of CDK, often lack the code of their assets. Functions are then
@@ -20,7 +20,7 @@ use std::time::Instant;
 use cdkd_test_support::laws::DeployedApp;
 use cdkd_test_support::picture::{Ignored, Picture};
 use cdkd_test_support::settings_secret::Settings;
-use cdkd_test_support::{Inventory, Json, LocalAws, Options, Outcome, Package, cdk};
+use cdkd_test_support::{Inventory, Json, LocalAws, Options, Outcome, Package, cdk, dangling};
 use serde_json::{Value, json};
 
 type Result<T> = std::result::Result<T, String>;
@@ -149,6 +149,11 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
     let began = Instant::now();
     row.failure = failure("deploy", &aws.deploy(&json!({ "assembly": assembly, "stacks": ["**"] }))?);
     row.seconds[0] = began.elapsed().as_secs_f32();
+
+    if row.failure.is_none() {
+        let dangling = dangling::references(aws, &archive)?;
+        row.failure = (!dangling.is_empty()).then(|| ("references", dangling.join("; ")));
+    }
 
     let stacks = stacks(aws)?;
     if row.failure.is_none() {

@@ -146,6 +146,7 @@ impl<'a> Builds<'a> {
             bucket: self.publishing.invocation.settings.runs_bucket.clone(),
             key: build_context_key(self.publishing.invocation, image),
             role_account: None,
+            is_copy: false,
         };
 
         let job = plan::plan_job(self.publishing.assembly, &folder, self.execution, |tree, folder| {

@@ -7,6 +7,7 @@ use cdkd_core::Result;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::Run;
 use cdkd_core::run::documents::assembly::AssemblyDocument;
 use cdkd_core::run::documents::config::{RunConfig, StackOfLevel, Task};
 use cdkd_core::run::documents::constructs::Constructs;
@@ -15,7 +16,6 @@ use cdkd_core::run::guards::ApprovedPlan;
 use cdkd_core::run::guards::rules::Rules;
 use cdkd_core::run::guards::saved_plan::SavedPlan;
 use cdkd_core::run::selection::{RunStacks, StackSettings};
-use cdkd_core::run::{Run, id_in_run};
 use serde_json::Value;
 
 use crate::Response;
@@ -100,7 +100,7 @@ pub(crate) async fn write(
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: templates.stays_with_cdk_bootstrap(input, selection).await?,
         upload,
-        assets: selection.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.into())).collect(),
+        assets: Box::pin(templates.declared_assets(selection)).await?,
         config,
     };
     let run_with_digests =

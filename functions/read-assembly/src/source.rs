@@ -8,15 +8,17 @@ use cdkd_aws::Invocation;
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
+use cdkd_core::assembly::SelectedStack;
 use cdkd_core::assembly::archive::parts::Parts;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::source::assembly_not_found;
 use cdkd_core::assembly::stacks::select::missing_exports_error;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
+use cdkd_core::assets::inner_templates::{self, InnerTemplate};
 use cdkd_core::assets::mode::{CDK_JSON, uses_cdk_bootstrap_assets};
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget};
 use cdkd_core::run::documents::assets::{FoundUpload, Listing, Upload, warnings_of_missing_assets};
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, Kind, Result};
 
 use crate::IN_FLIGHT;
 
@@ -91,6 +93,24 @@ impl<'a> StoredAssembly<'a> {
         let needs_cdk_json = choice_of_input.is_none() && has_cdk_bootstrap_assets;
         let cdk_json = if needs_cdk_json { self.read_file(CDK_JSON).await? } else { None };
         uses_cdk_bootstrap_assets(choice_of_input, cdk_json.as_deref())
+    }
+
+    /// Reads the file assets of a stack that may be templates, and returns those that refer to other assets.
+    pub async fn inner_templates(
+        &self,
+        stack: &SelectedStack,
+        selection: &Selection,
+    ) -> Result<Vec<InnerTemplate>> {
+        let reads = inner_templates::candidates(stack).into_iter().map(|path| async move {
+            let content = match self.read_file(path).await {
+                // A file that is too large for a document is too large for a template.
+                Err(error) if error.kind() == Kind::Input => None,
+                content => content?,
+            };
+            let manifests = selection.stacks.iter().flat_map(|stack| &stack.asset_manifests);
+            Ok(content.and_then(|content| InnerTemplate::read(path, &content, manifests)))
+        });
+        Ok(Error::collect(concurrently(IN_FLIGHT, reads).await)?.into_iter().flatten().collect())
     }
 
     /// Selects the stacks. Fails if they import an export by its name that only an unselected stack of the app can provide.

@@ -6,15 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
+use cdkd_aws::tasks::concurrently;
+use cdkd_core::Error;
 use cdkd_core::Result;
 use cdkd_core::assembly::description::{self, StackDescription};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::{Request, Selection};
 use cdkd_core::assets::mode::uses_cdk_bootstrap_assets;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::Run;
+use cdkd_core::run::documents::assembly::DeclaredAssets;
 use cdkd_core::run::documents::assets::{FoundUpload, Listing, Upload};
+use cdkd_core::run::{Run, id_in_run};
 
+use crate::IN_FLIGHT;
 use crate::source::StoredAssembly;
 
 pub(crate) type Descriptions = BTreeMap<RecordKey, StackDescription>;
@@ -52,6 +56,18 @@ impl Templates<'_> {
         };
         let empty = FoundUpload::Prefix(Listing::default());
         Ok((Upload::new(placeholder.to_string(), &empty, []), Vec::new()))
+    }
+
+    /// Returns the assets of each stack, by its id in the run.
+    pub async fn declared_assets(&self, selection: &Selection) -> Result<BTreeMap<String, DeclaredAssets>> {
+        let reads = selection.stacks.iter().map(|stack| async move {
+            let inner_templates = match self {
+                Self::Uploaded(assembly) => assembly.inner_templates(stack, selection).await?,
+                Self::Deployed(_) => Vec::new(),
+            };
+            Ok((id_in_run(&stack.key()), DeclaredAssets::new(stack, inner_templates)))
+        });
+        Ok(Error::collect(concurrently(IN_FLIGHT, reads).await)?.into_iter().collect())
     }
 
     /// Whether assets stay in the storage of `cdk bootstrap`.

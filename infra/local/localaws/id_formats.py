@@ -48,7 +48,21 @@ def _correct_mappings_and_mount_targets() -> None:
     provisioners._efs_mount_target_attrs = lambda target: {**attributes(target), "Id": target["MountTargetId"]}
 
 
+def _correct_names_of_secrets() -> None:
+    """CloudFormation names a secret ``LOGICAL_ID-RANDOM``, and CDK relies on that. ministack puts the stack before it."""
+    from ministack.services.cloudformation import provisioners
+
+    handlers = provisioners._RESOURCE_HANDLERS["AWS::SecretsManager::Secret"]
+    create = handlers["create"]
+
+    def create_with_name(logical_id: str, properties: Properties, *rest: Any) -> Any:
+        return create(logical_id, {"Name": f"{logical_id}-{uuid.uuid4().hex[:12]}", **properties}, *rest)
+
+    handlers["create"] = create_with_name
+
+
 def install() -> None:
+    _correct_names_of_secrets()
     _correct_routes()
     _correct_mappings_and_mount_targets()
     create = cloudcontrol._create_generic

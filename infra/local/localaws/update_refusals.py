@@ -1,7 +1,7 @@
 """Refusals that an undo meets if it takes the wrong order, or tries what has no way back.
 
 Sources: AWS Lambda Developer Guide, "Adding a dead-letter queue"; Amazon RDS API Reference, ``ModifyDBInstance``;
-Amazon RDS User Guide, "Upgrading a DB instance engine version".
+Amazon RDS User Guide, "Upgrading a DB instance engine version"; go-to-k/cdkd issue 8648.
 """
 
 from __future__ import annotations
@@ -39,7 +39,13 @@ def _check_growth(old: Properties, new: Properties) -> None:
                           "(Service: Rds, Status Code: 400)")
 
 
-_CHECKS = {"AWS::Lambda::Function": _check_dead_letters, "AWS::RDS::DBCluster": _check_growth,
+def _check_class(old: Properties, new: Properties) -> None:
+    if old.get("LogGroupClass", "STANDARD") != new.get("LogGroupClass", "STANDARD"):
+        raise Refused("InvalidRequest", "LogGroupClass is a Create-Only Property")
+
+
+_CHECKS = {"AWS::Logs::LogGroup": _check_class,
+           "AWS::Lambda::Function": _check_dead_letters, "AWS::RDS::DBCluster": _check_growth,
            "AWS::RDS::DBInstance": _check_growth}
 
 

@@ -65,7 +65,10 @@ pub use upload::{Assembly, OnProgress};
 #[derive(Clone, Debug)]
 pub struct Client {
     pub account: String,
+    /// The region of the installation.
     pub region: Region,
+    /// The region of the environment or the profile, which is that of stacks without their own.
+    pub default_region: Region,
     /// The ARN of the user or role to which the credentials belong.
     pub caller: String,
     config: SdkConfig,
@@ -100,6 +103,7 @@ impl Client {
         let caller = caller.map_err(|error| Error::from_sdk(&error, "identify the AWS credentials"))?;
         Ok(Self {
             account: caller.account.unwrap_or_default(),
+            default_region: region.clone(),
             region,
             caller: caller.arn.unwrap_or_default(),
             config: config.clone(),
@@ -122,7 +126,34 @@ impl Client {
             aws_sdk_sts::Client::new(&self.config).assume_role().role_arn(&arn).role_session_name("cdkdctl");
         trial.send().await.map_err(|error| Error::from_sdk(&error, &format!("assume the role {arn}")))?;
         let config = self.config.to_builder().credentials_provider(SharedCredentialsProvider::new(provider));
-        Self::from_config(&config.build()).await
+        Ok(Self { default_region: self.default_region.clone(), ..Self::from_config(&config.build()).await? })
+    }
+
+    /// Returns a client of the account's installation, if that is in another region than this client. It is looked for
+    /// in the region of the state bucket. The client stays as it is if nothing is found.
+    #[must_use]
+    pub async fn at_installation(self) -> Self {
+        if self.may_be_installed().await {
+            return self;
+        }
+        let Ok(region) = self.region_of(&format!("cdkd-state-{}", self.account)).await else { return self };
+
+        let config = self.config.to_builder().region(aws_config::Region::new(region.to_string())).build();
+        let (s3, states) = (aws_sdk_s3::Client::new(&config), aws_sdk_sfn::Client::new(&config));
+        let other = Self { region, config, s3, states, ..self.clone() };
+        if other.region != self.region && other.may_be_installed().await { other } else { self }
+    }
+
+    /// S3 tells anybody that a bucket does not exist, so this needs no permission.
+    async fn may_be_installed(&self) -> bool {
+        let head = self.s3.head_bucket().bucket(self.bucket("runs")).send().await;
+        !head.is_err_and(|error| Failure::from_sdk(&error).status == Some(404))
+    }
+
+    /// Returns the `region` of an input: the `chosen` one, or else the default, if a run would assume another.
+    pub fn region_for_input(&self, chosen: Option<&str>) -> Option<String> {
+        let default = (self.default_region != self.region).then_some(self.default_region.as_str());
+        chosen.or(default).map(str::to_owned)
     }
 
     /// Returns the configuration with which the client reaches AWS.
@@ -173,8 +204,9 @@ impl Client {
     fn not_installed(&self) -> Error {
         let location = format!("account {}, region {}", self.account, self.region);
         Error::with_code(Code::NotInstalled, format!("cdkd is not installed in {location}")).hint(format!(
-            "run {}, or set `AWS_REGION` to the region of an installation",
-            NextCommand::install()
+            "run {}, or set `AWS_REGION` to the region of an installation and add `--region {}` for stacks without a region",
+            NextCommand::install(),
+            self.default_region
         ))
     }
 }

@@ -24,6 +24,7 @@
 mod api;
 pub mod cdk;
 pub mod console;
+pub mod dangling;
 mod emulator;
 mod error;
 mod executions;

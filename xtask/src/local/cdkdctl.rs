@@ -222,7 +222,7 @@ fn name_other_accounts(running: &Running) {
 fn cdkdctl(running: &Running, home: &Environment) -> Result<Command, String> {
     let mut command = running.api(&home.account)?.in_region(&home.region).cdkdctl()?;
     // The tools that synthesize an app need the real home folder. The empty profile wins over one that is set there.
-    command.envs(env::var_os("HOME").map(|home| ("HOME", home))).arg("--profile=").current_dir(".");
+    command.envs(env::var_os("HOME").map(|home| ("HOME", home))).env("CDK_PROFILE", "").current_dir(".");
     command.envs(CDK_VARIABLES).env_remove(cdkd_build::BUILT_PROGRAMS);
     Ok(command)
 }

@@ -19,6 +19,11 @@ use aws_config::SdkConfig;
 use aws_config::retry::RetryConfig;
 use cdkd_core::name::Region;
 
+use self::failure::Failure;
+use crate::system;
+
+const THROTTLING_TIMEOUT: Duration = Duration::from_mins(10);
+const THROTTLING_PAUSE: Duration = Duration::from_secs(1);
 /// How often a request is sent in total while AWS throttles it or does not answer.
 const MAX_TRIES: u32 = 6;
 /// The longest pause before the second try. It doubles with each further try. The SDK waits for a random part
@@ -38,6 +43,20 @@ pub(crate) fn retrying(config: &SdkConfig, region: &Region) -> SdkConfig {
 /// again.
 pub(crate) fn once(config: &SdkConfig, region: &Region) -> SdkConfig {
     config_for_region(config, region, RetryConfig::disabled())
+}
+
+/// Repeats a request for as long as a call to a resource would be repeated while AWS throttles it. A step cannot go on
+/// without its secrets, and would otherwise roll its stack back.
+pub(crate) async fn despite_throttling<T>(send: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    let began = system::now();
+    loop {
+        match send().await {
+            Err(failure) if failure.throttled() && system::since(began) < THROTTLING_TIMEOUT => {
+                system::sleep(THROTTLING_PAUSE).await;
+            }
+            outcome => return outcome,
+        }
+    }
 }
 
 fn config_for_region(config: &SdkConfig, region: &Region, retry: RetryConfig) -> SdkConfig {

@@ -63,7 +63,9 @@ impl SecretsManager {
 
     pub async fn call<T: DeserializeOwned>(&self, action: &str, input: &Value) -> Result<T, Failure> {
         let action = format!("secretsmanager.{action}");
-        let output = cdkd_http::json(&self.config, &self.region, "secretsmanager", &action, input).await?;
+        let send =
+            async || cdkd_http::json(&self.config, &self.region, "secretsmanager", &action, input).await;
+        let output = super::despite_throttling(send).await?;
         serde_json::from_value(output).map_err(|_| Failure::unreadable())
     }
 

@@ -69,7 +69,7 @@ impl SecretReader {
                 Code::SecretNotFound,
                 format!("cdkd does not store the secret `{attribute}` of `{identifier}` ({type_name}), and AWS does not return it"),
             )
-            .hint("replace the resource with `--recreate` to get a new value; AWS may return the value only when it creates the resource")
+            .hint("replace the resource with `--recreate` to get a new value, which ends the old one; AWS may return the value only when it creates the resource")
             .detail("attribute", attribute.as_str())
         })?;
         Ok(Fetched { plain: Plaintext::new(plain), version: None })

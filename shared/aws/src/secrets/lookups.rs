@@ -15,7 +15,7 @@ use super::services::read_parameter;
 use crate::Aws;
 use crate::references::account::AccountResources;
 use crate::settings::Settings;
-use crate::tasks::try_concurrently;
+use crate::tasks::concurrently;
 
 /// Looks up the values that a template needs from the account, such as SSM parameters and availability zones.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ impl LookupService {
     pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_unanswered();
         let reads = asked.iter().map(|lookup| self.answer_unless_missing(region, lookup, lookups));
-        let answers = try_concurrently(CONCURRENT_READS, reads).await?;
+        let answers = Error::collect(concurrently(CONCURRENT_READS, reads).await)?;
         lookups.extend(answers.into_iter().flatten());
         Ok(!asked.is_empty())
     }

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::{Fetched, SecretReader, SecretVersion, value_as_text};
 use crate::Aws;
+use crate::clients::despite_throttling;
 use crate::clients::failure::Failure;
 use crate::clients::secrets_manager::SecretsManager;
 use crate::clients::ssm::{Parameter, ParameterStore};
@@ -98,7 +99,9 @@ pub(super) async fn read_parameter(
     token: &str,
 ) -> Result<Parameter> {
     let client = ParameterStore::new(&aws.config, region);
-    client.get(name, decrypt).await.map_err(|failure| read_error(failure, token, region))
+    despite_throttling(async || client.get(name, decrypt).await)
+        .await
+        .map_err(|failure| read_error(failure, token, region))
 }
 
 /// Returns the error for a secret or parameter that could not be read. `token` is the reference to it.

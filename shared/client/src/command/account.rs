@@ -3,9 +3,9 @@
 //! Most commands begin with [`connect`]. It applies `--profile` and `--role-arn`, and explains a failed sign-in in
 //! terms of the user's profile files.
 //!
-//! A command has two regions. cdkd is installed in `client.region`, which comes from the environment or the profile.
-//! `config.region` is the value of `--region`, and says where the stacks are. Only if neither the environment nor the
-//! profile names a region, the command looks for cdkd in the region of the stacks.
+//! A command has two regions. cdkd is installed in `client.region`, which is that of the environment or the profile unless
+//! the account's installation is elsewhere. `config.region` is the value of `--region`, and says where the stacks are.
+//! Only if neither the environment nor the profile names a region, the command looks for cdkd in the region of the stacks.
 
 use aws_config::Region;
 use aws_config::sts::AssumeRoleProvider;
@@ -35,8 +35,19 @@ pub fn sign_in_beside_app(config: &Config) -> Result<Client> {
     runtime.block_on(sign_in(config.region.as_deref(), config))
 }
 
+/// Like [`connect`], for the commands that create or remove the installation of a region, and must not go to another.
+pub async fn connect_to_own_region(config: &Config, terminal: &Terminal) -> Result<Client> {
+    let client = sign_in_to_own_region(config.region.as_deref(), config).await?;
+    announce(&client, config, terminal);
+    Ok(client)
+}
+
 /// Signs in without printing anything. `region` is used only if neither the environment nor the profile has a region.
 pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
+    Ok(Box::pin(sign_in_to_own_region(region, config).await?.at_installation()).await)
+}
+
+async fn sign_in_to_own_region(region: Option<&str>, config: &Config) -> Result<Client> {
     let mut sdk_config = match &config.profile {
         Some(name) => Box::pin(config_of_profile(name)).await,
         None => Box::pin(cdkd_client::config()).await,
@@ -99,7 +110,9 @@ pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
     warn_of_profiles(config, terminal);
     if !config.quiet {
         let profile = config.profile.as_ref().map_or_default(|name| format!(", profile {name}"));
-        let other_region = config.region.as_ref().filter(|region| *region != client.region.as_str());
+        let other_region = client
+            .region_for_input(config.region.as_deref())
+            .filter(|region| region != client.region.as_str());
         let stack_region = other_region.map_or_default(|region| format!(", stacks in {region}"));
         terminal.announce(&format!(
             "account {}, region {}{profile}{stack_region}",

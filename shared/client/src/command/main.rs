@@ -67,7 +67,7 @@ enum Command {
     PublishAssets(deploy::request::StackSelection),
     /// Imports existing resources into a stack
     Import(migrate::import::Import),
-    /// Moves stacks to cdkd from CloudFormation or the separate npm tool `cdkd`, without changing their resources
+    /// Moves stacks to cdkd from CloudFormation or the separate npm tool `@cdkd/cli`, without changing their resources
     Adopt(migrate::adopt::Adopt),
     /// Returns stacks to CloudFormation, or stops managing resources
     Release(migrate::release::Release),

@@ -23,7 +23,7 @@ impl Client {
         let mut once_recorded = self.former_records(name).await?;
         once_recorded.retain(|key| region.is_none_or(|region| key.region.as_str() == region));
         let mut candidates = once_recorded.clone();
-        candidates.insert(RecordKey::parse(name, region.unwrap_or(self.region.as_str()))?);
+        candidates.insert(RecordKey::parse(name, region.unwrap_or(self.default_region.as_str()))?);
 
         let mut found = Vec::new();
         for key in candidates {

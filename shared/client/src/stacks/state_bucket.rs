@@ -31,7 +31,7 @@ impl Client {
     }
 
     /// Returns the region of a bucket. The state bucket may be in another region than the installation.
-    async fn region_of(&self, bucket: &str) -> Result<Region> {
+    pub(crate) async fn region_of(&self, bucket: &str) -> Result<Region> {
         let head = self.s3.head_bucket().bucket(bucket).expected_bucket_owner(&self.account).send().await;
         let reported = match &head {
             Ok(response) => response.bucket_region().map(str::to_owned),

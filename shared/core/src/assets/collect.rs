@@ -37,6 +37,9 @@ pub struct File {
     /// publishes with its own role, and uses this account to explain why access is denied (requirement A31).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role_account: Option<String>,
+    /// Whether it goes to the storage of `cdk bootstrap` for an [inner template](super::inner_templates).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_copy: bool,
 }
 
 /// The bucket and the key of an object. Both have no placeholders any more.
@@ -86,6 +89,7 @@ pub fn collect(
                     bucket,
                     key,
                     role_account: role_account.map(str::to_owned),
+                    is_copy: false,
                 });
             }
         }
@@ -156,6 +160,7 @@ pub struct Destination<'a> {
     pub storage: &'a str,
     /// The account of the role with which the CDK CLI would publish the asset, if the manifest names one.
     pub role_account: Option<&'a str>,
+    pub is_copy: bool,
 }
 
 impl File {
@@ -166,6 +171,7 @@ impl File {
             kind: "bucket",
             storage: &self.bucket,
             role_account: self.role_account.as_deref(),
+            is_copy: self.is_copy,
         }
     }
 }
@@ -177,6 +183,9 @@ pub fn missing_storage(destination: Destination<'_>, account: &str) -> Error {
     // The default names of CDK and cdkd end with the account and the region, as in `cdkd-assets-ACCOUNT-REGION`. Their
     // beginning shows which command creates the storage.
     let hint = match storage.rsplit_once(&format!("-{account}-")) {
+        Some((_, region)) if destination.is_copy => format!(
+            "run `cdk bootstrap aws://{account}/{region}`, because a template inside another asset looks for it there"
+        ),
         Some((name_prefix, region)) if name_prefix.starts_with("cdkd-") => {
             format!("create it again with {}", NextCommand::bootstrap(Some(region)))
         }
@@ -385,6 +394,7 @@ mod tests {
             bucket: bucket.into(),
             key: "k".into(),
             role_account: role.and_then(account_of_role).map(str::to_owned),
+            is_copy: false,
         };
         let role = "arn:aws:iam::999999999999:role/cdk-hnb659fds-file-publishing-role-999999999999-eu-west-1";
         let kms = "User: arn:aws:sts::1:assumed-role/x is not authorized to perform: kms:GenerateDataKey on resource: r";

@@ -262,6 +262,7 @@ mod tests {
             name: ImageName { repository: "r".into(), tag: "t".into() },
             other_names: BTreeSet::new(),
             role_account: None,
+            is_copy: false,
         };
         let ImageSource::Build(build) = &image.source else { panic!() };
         build_input(&image, build, "registry/r:t", "registry/cache")

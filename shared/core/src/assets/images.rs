@@ -39,6 +39,9 @@ pub struct Image {
     /// The account of the role with which the CDK CLI would publish the image, if the manifest names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role_account: Option<String>,
+    /// Whether it goes to the storage of `cdk bootstrap` for an [inner template](super::inner_templates).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_copy: bool,
 }
 
 impl Image {
@@ -49,6 +52,7 @@ impl Image {
             kind: "repository",
             storage: &self.name.repository,
             role_account: self.role_account.as_deref(),
+            is_copy: self.is_copy,
         }
     }
 
@@ -134,6 +138,7 @@ fn images_for_asset(
             name,
             other_names: BTreeSet::new(),
             role_account: destination.access.role.as_deref().and_then(account_of_role).map(str::to_owned),
+            is_copy: false,
         });
     }
 

@@ -22,6 +22,7 @@ pub mod image_archive;
 pub mod image_build;
 pub mod images;
 pub mod info;
+pub mod inner_templates;
 pub mod marker;
 mod matching;
 pub mod mode;

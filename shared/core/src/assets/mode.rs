@@ -94,7 +94,7 @@ fn count_references(value: &Value) -> usize {
 /// Whether a text contains `cdk-<qualifier>-assets-` or `cdk-<qualifier>-container-assets-`. Unlike
 /// `bootstrap_environment`, this ignores the account and the region, which a template may give as `${AWS::Region}` or
 /// in another item of an `Fn::Join`.
-fn names_bootstrap_storage(text: &str) -> bool {
+pub(super) fn names_bootstrap_storage(text: &str) -> bool {
     for after_prefix in text.split("cdk-").skip(1) {
         if let Some((before_assets, _)) = after_prefix.split_once("-assets-")
             && is_qualifier(before_assets.trim_end_matches("-container"))

@@ -323,7 +323,7 @@ fn refuse_if_only_cause_of_loss(
     );
     let hint = format!(
         "to keep the resource as it is, restore the deployed value where it comes from: the app, a \
-         secret or a custom resource. To allow the replacement, add `--recreate {id}`"
+         secret or a custom resource. To allow the replacement by an empty resource, add `--recreate {id}`"
     );
     Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
 }

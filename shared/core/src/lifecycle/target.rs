@@ -173,6 +173,18 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// A generated name stays one if the template repeats it, so that a rollback to an earlier template replaces nothing.
+    fn body_without_generated_name(&self, before: &ResourceState) -> Cow<'_, Value> {
+        let mut body = Cow::Borrowed(&self.body);
+        if let Some((property, name)) = before.name_property().zip(before.generated_name())
+            && body[&property] == name
+            && let Some(properties) = body.to_mut().as_object_mut()
+        {
+            properties.shift_remove(&property);
+        }
+        body
+    }
+
     /// Returns a resource state with the dependencies and policies of the target, and with its properties unchanged.
     pub fn state_with_new_policies(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
@@ -201,7 +213,7 @@ impl<'a> Target<'a> {
         // `set_properties_from_placeholders` stores the desired properties, with notes on which parts of them are secrets. *Found values* are
         // what AWS had for a property before a template set it. They are dropped for the properties that are no longer
         // set.
-        state.set_properties_from_placeholders(&self.body, &self.placeholders);
+        state.set_properties_from_placeholders(&self.body_without_generated_name(before), &self.placeholders);
         forget_found_values(&mut state, &self.desired);
 
         if self.state_to_restore.is_none() {

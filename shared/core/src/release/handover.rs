@@ -112,8 +112,7 @@ pub(super) fn choose_handover(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor move it from another stack, because of its type {type_name}"
             ),
-            "keep the stack with cdkd, or remove this resource from the app and deploy before you \
-             release it",
+            &hint_to_leave_out(key, logical_id),
         );
     }
 
@@ -131,11 +130,7 @@ pub(super) fn choose_handover(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor create it again beside the existing one, because of its type {type_name}"
             ),
-            &format!(
-                "take this resource out of the stack with {}, which leaves it in AWS; remove it from \
-                 the app; then release the stack again",
-                NextCommand::release_resource(key, logical_id)
-            ),
+            &hint_to_leave_out(key, logical_id),
         );
     }
 
@@ -168,6 +163,15 @@ fn allows_neither_import_nor_second_create(state: &ResourceState) -> bool {
         None => false,
     };
     direct_calls::lacks_cloud_control(type_name) && !allows_second_resource
+}
+
+/// A deploy without the resource would delete it, so it has to leave the stack first.
+fn hint_to_leave_out(key: &RecordKey, logical_id: &str) -> String {
+    format!(
+        "keep the stack with cdkd; or take this resource out of the stack with {}, which leaves it in AWS; remove it from \
+         the app; then release the stack again",
+        NextCommand::release_resource(key, logical_id)
+    )
 }
 
 fn refuse(message: String, hint: &str) -> Result<Handover> {

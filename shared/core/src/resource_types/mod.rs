@@ -25,6 +25,7 @@ mod indexes;
 mod on_demand;
 mod parts;
 mod passive;
+mod replacements;
 mod snapshots;
 #[cfg(test)]
 mod tests;
@@ -55,6 +56,7 @@ pub(crate) use on_demand::OnDemand;
 pub(crate) use parts::is_deleted_with;
 pub(crate) use passive::attached_roles;
 pub use passive::is_passive;
+pub(crate) use replacements::{create_time_defaults, replacing_property};
 pub use snapshots::{Snapshot, snapshot};
 use type_facts::ORDINARY;
 pub use type_facts::{

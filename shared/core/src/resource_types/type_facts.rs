@@ -99,11 +99,18 @@ pub struct NameFacts {
     pub named_otherwise_by: &'static [&'static str],
     /// The beginnings of names that the service reserves, in lower case, from its API reference.
     pub reserved_prefixes: &'static [&'static str],
+    /// Whether CDK relies on the name having two parts, the logical id and a random text, as in CloudFormation.
+    pub omits_stack: bool,
 }
 
 impl NameFacts {
-    pub(super) const ORDINARY: Self =
-        Self { naming: Naming::BySchema, name_suffix: None, named_otherwise_by: &[], reserved_prefixes: &[] };
+    pub(super) const ORDINARY: Self = Self {
+        naming: Naming::BySchema,
+        name_suffix: None,
+        named_otherwise_by: &[],
+        reserved_prefixes: &[],
+        omits_stack: false,
+    };
 }
 
 /// What is the identifier by which Cloud Control finds a resource?

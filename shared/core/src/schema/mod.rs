@@ -49,7 +49,7 @@ pub use expand::ExpandedPart;
 pub use expand::{expand, is_expanded};
 pub(crate) use expand::{expanded_reference, may_replace_on_update};
 pub use name::NameRule;
-pub(crate) use name::{NameSeed, physical_name};
+pub(crate) use name::{NameSeed, ends_with_hash, physical_name};
 pub use path::{PropertyPath, loosely_equal};
 pub(crate) use reference::{
     ATTRIBUTE_ADDED_AFTER_CREATE, DefaultDeletion, default_deletion_policy, identifier_after_update,

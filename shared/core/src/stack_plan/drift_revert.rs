@@ -56,7 +56,9 @@ pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
 /// masked secrets, and values that are not known yet.
 fn without_apparent_differences(recorded: &Value, step: &Step) -> Value {
     let mut respelled = Cow::Borrowed(recorded);
-    copy_equivalent_spelling(&step.type_name, &mut respelled, || step.desired.clone());
+    if let Some(state) = &step.before {
+        copy_equivalent_spelling(state, &mut respelled, || step.desired.clone());
+    }
 
     let undecided = masked::undecided_pointers(&respelled, &step.desired);
     let mut deployed = masked::assume_same(&respelled, &step.desired, &undecided);

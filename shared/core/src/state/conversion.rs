@@ -3,7 +3,7 @@
 //! An adoption calls this to take over a stack that the tool has deployed. Fields that can be dropped safely are removed. If a field
 //! has information that cdkd cannot act on, the adoption is refused.
 //!
-//! Source: the versions 10 to 16 in `src/types/state.ts` of <https://github.com/go-to-k/cdkd>.
+//! Source: the versions 10 to 19 in `src/types/state.ts` of <https://github.com/go-to-k/cdkd>.
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -49,7 +49,8 @@ const INVALID_STACK_ID: Problem = Problem {
 };
 
 /// The fields of a resource that prevent an adoption.
-const BLOCKING_RESOURCE_FIELDS: [(&str, Problem); 6] = [
+const BLOCKING_RESOURCE_FIELDS: [(&str, Problem); 7] = [
+    ("noEchoValueMacs", MASKED_PROPERTIES),
     ("noEchoLeaves", MASKED_PROPERTIES),
     ("noEchoAttributeNames", MASKED_PROPERTIES),
     ("maskedPropertyFingerprints", MASKED_PROPERTIES),
@@ -131,7 +132,7 @@ fn obstacle(location: &str, field: &str, Problem { reason, hint }: Problem) -> E
     Error::new(
         Code::CannotAdopt,
         format!(
-            "{location} cannot be adopted: the npm package `cdkd` (a different tool from `cdkdctl`), which \
+            "{location} cannot be adopted: the npm package `@cdkd/cli` (a different tool from `cdkdctl`), which \
          deployed it, {reason}"
         ),
     )

@@ -112,7 +112,7 @@ fn g8_g10_fifty_outputs_of_another_account_through_one_role() {
 
     // A record of a newer version and a missing stack are errors, as in cdkd's own account.
     let key = "cdkd/Newer/us-east-1/state.json";
-    api.put_object(&format!("cdkd-state-{PRODUCER}"), key, br#"{"version": 17, "stackName": "Newer"}"#)
+    api.put_object(&format!("cdkd-state-{PRODUCER}"), key, br#"{"version": 20, "stackName": "Newer"}"#)
         .unwrap();
     let one = |stack: &str, output: &str| {
         Stack::with("AbroadOne", &json!({"P": shown(&read(stack, "us-east-1", output, &role))}))

@@ -13,6 +13,7 @@ mod large_runs;
 mod lenient;
 mod macros;
 pub(super) mod nested;
+mod real_apps;
 mod refusals;
 mod routes;
 mod several;

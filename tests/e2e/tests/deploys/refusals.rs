@@ -52,9 +52,11 @@ fn what_is_no_assembly_is_told_what_it_lacks() {
     let prefix = json!({ "assembly": format!("s3://{}/bare/", world.aws.uploads_bucket()) });
     refused_before_any_write(&world, "cdkd-deploy", &prefix, "InvalidAssembly", &["manifest.json"]);
 
-    let future = App::from(Stack::with("Future", &parameter()))
-        .manifest(|manifest| manifest["version"] = json!("999.0.0"));
-    deploy(&world, future, json!({}), "UnsupportedAssemblyVersion", &["999.0.0"]);
+    let future = App::from(Stack::with("Future", &parameter())).manifest(|manifest| {
+        manifest["version"] = json!("999.0.0");
+        manifest["artifacts"]["Future"]["properties"]["stackPolicy"] = json!({});
+    });
+    deploy(&world, future, json!({}), "UnsupportedAssemblyVersion", &["999.0.0", "properties.stackPolicy"]);
     let no_template = App::from(Stack::with("NoTemplate", &parameter())).manifest(|manifest| {
         manifest["artifacts"]["NoTemplate"]["properties"]["templateFile"] = json!("other.json");
     });

@@ -7,7 +7,7 @@ mod bounds;
 mod commits;
 mod consent;
 mod hotfixes;
-mod named_data;
+pub(super) mod named_data;
 mod named_stacks;
 mod plans;
 mod review;

@@ -33,7 +33,7 @@ fn topic() -> Value {
 }
 
 /// Writes the folder of an app whose synthesis is this assembly.
-pub(super) fn app_folder(world: &World, name: &str, settings: &Value, app: impl Into<App>) -> PathBuf {
+pub(crate) fn app_folder(world: &World, name: &str, settings: &Value, app: impl Into<App>) -> PathBuf {
     let home = folder(world, &format!("{name}/synthesized"), &app.into()).parent().unwrap().to_owned();
     let mut settings = settings.clone();
     settings["app"] = json!("synthesized");

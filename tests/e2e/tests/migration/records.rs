@@ -275,9 +275,9 @@ fn references_hold_in_both_directions_beside_a_record_of_version_16() {
     // A redacted name may be that of any export, and a version that is not known may import anything.
     of_version(16, "***");
     world.try_deploy(producer("Beside", &["Used"])).refused("StackHasActiveImportsError");
-    of_version(17, "Used");
+    of_version(20, "Used");
     destroy("Beside").refused("StrongReferenceScanIncomplete");
-    of_version(16, "Used");
+    of_version(19, "Used");
     world.deploy(producer("Beside", &["Used"]));
     api.delete_object(world.aws.state_bucket(), object_key).unwrap();
 }

@@ -80,7 +80,7 @@ impl SingleResourceStacks<'_> {
             let message = format!(
                 "to update this type, cdkd has to import the resource into a \
                  CloudFormation stack, but the identifier of `{logical_id}` is not \
-                 known. To replace the resource with a new one instead, add \
+                 known. To replace the resource with a new, empty one instead, add \
                  `--recreate`"
             );
             return cannot_import(type_name, message);
@@ -90,7 +90,7 @@ impl SingleResourceStacks<'_> {
             let message = format!(
                 "{property} of `{logical_id}` contains a secret that a CloudFormation \
                  template cannot refer to, and cdkd can update this type only through \
-                 CloudFormation. To replace the resource with a new one instead, add \
+                 CloudFormation. To replace the resource with a new, empty one instead, add \
                  `--recreate`"
             );
             return cannot_import(type_name, message);

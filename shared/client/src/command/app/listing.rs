@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use cdkd_client::{Client, Result};
 
@@ -55,6 +56,7 @@ impl App {
     }
 
     fn run_listing(&self, client: Option<&Client>, config: &Config) -> Result<()> {
-        Runner { app: self, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
+        Runner { app: self, config, client: &|| client.cloned(), has_cli_synthesized: &AtomicBool::default() }
+            .run(&CliCommand::List(Relayed::Errors))
     }
 }

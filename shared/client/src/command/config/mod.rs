@@ -205,7 +205,7 @@ pub fn definition() -> clap::Command {
             let help = "The region of stacks without an `env`. For deployed stacks, selects only stacks in this region";
             command.args(options.get_arguments()).arg(region.clone().help(help))
         } else if list_contains(COMMANDS_WITH_STORAGE, command.get_name()) {
-            command.arg(region.clone().help("The region of the asset storage; defaults to that of the installation"))
+            command.arg(region.clone().help("The region of the asset storage; defaults to that of the environment or the profile"))
         } else {
             command
         }

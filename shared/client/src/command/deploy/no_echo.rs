@@ -104,7 +104,7 @@ impl GivenParameters<'_> {
             return Ok(());
         }
 
-        let region = named.region.as_deref().unwrap_or(client.region.as_str());
+        let region = named.region.as_deref().unwrap_or(client.default_region.as_str());
         let is_adopted = |given_stack: &str| named.stacks.iter().any(|stack| stack == given_stack);
         let mut findings = Findings::default();
         for key in named.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {

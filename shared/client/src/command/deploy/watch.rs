@@ -2,6 +2,7 @@
 //!
 //! A failed deploy is printed and does not end the loop. While it waits, the command already starts the next synthesis (see [`Standby`]).
 
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime};
 
 use cdkd_client::{Client, Error, FunctionLogs, Result};
@@ -63,7 +64,12 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         let interrupts = Interrupts::catch();
         // The settings are read again, because the user may have changed the command of the app.
         if let Ok(app) = config.app() {
-            standby.prepare(&Runner { app: &app, config, client: &|| last_client.clone() });
+            standby.prepare(&Runner {
+                app: &app,
+                config,
+                client: &|| last_client.clone(),
+                has_cli_synthesized: &AtomicBool::default(),
+            });
         }
         let next_changed_file = async {
             // The functions are looked up while the next synthesis is being prepared.

@@ -227,7 +227,8 @@ impl Deployed<'_> {
         }
 
         let region = environment.region.as_deref().or(self.config.region.as_deref());
-        let key = RecordKey::parse(&stack.artifact.name, region.unwrap_or(self.client.region.as_str()))?;
+        let key =
+            RecordKey::parse(&stack.artifact.name, region.unwrap_or(self.client.default_region.as_str()))?;
         match self.config.region_on_command_line() {
             Some(asked_region) if !asked_region.eq_ignore_ascii_case(key.region.as_str()) => {
                 let message =

@@ -50,7 +50,7 @@ impl Deployed<'_> {
                 Err(error) if error.is(Code::StackNotFound) => {
                     match client.find_released(name, None).await? {
                         Some(key) => key,
-                        None => RecordKey::parse(name, client.region.as_str())?,
+                        None => RecordKey::parse(name, client.default_region.as_str())?,
                     }
                 }
                 key => key?,

@@ -44,7 +44,7 @@ impl Outputs {
         let mut outputs = Map::new();
         for stack in &stacks {
             if config.print {
-                let region = region.as_deref().unwrap_or(client.region.as_str());
+                let region = region.as_deref().unwrap_or(client.default_region.as_str());
                 let record = format!("s3://STATE-BUCKET/STATE-PREFIX/{stack}/{region}/state.json");
                 print::command(config, terminal, &format!("aws s3 cp {record} - | jq .outputs"));
                 continue;

@@ -27,7 +27,7 @@ pub struct StackArgument {
 }
 
 fn payload_for_stack(stack: &str, region: Option<&str>, client: &Client) -> Value {
-    json!({ "stack": stack, "region": region.unwrap_or(client.region.as_str()) })
+    json!({ "stack": stack, "region": region.unwrap_or(client.default_region.as_str()) })
 }
 
 /// Runs the command `uses`. Its stack argument is in `config.stacks`.
@@ -40,7 +40,7 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
         deployed.matching_keys().await?
     } else {
         let (stack, region) = deployed.name().await?;
-        let default_region = if config.print { Some(client.region.as_str()) } else { None };
+        let default_region = if config.print { Some(client.default_region.as_str()) } else { None };
         let key = client.find_stack(&stack, region.as_deref().or(default_region)).await?;
         vec![key]
     };

@@ -29,7 +29,7 @@ pub struct CollectGarbage {
 impl CollectGarbage {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
-        let region = config.region.as_deref().unwrap_or(client.region.as_str());
+        let region = config.region.as_deref().unwrap_or(client.default_region.as_str());
         let payload = json!({ "region": region, "olderThan": self.older_than, "dryRun": self.dry_run });
         if config.print {
             print::invoke(config, terminal, "cdkd-collect-garbage", &payload);

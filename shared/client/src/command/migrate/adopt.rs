@@ -111,7 +111,7 @@ impl Adopt {
             // This takes over whole stacks, whereas `import` takes over single resources with `Adoption::Resources`.
             adopt: Some(Adoption::Stacks(true)),
             stacks: region_run.stacks.clone(),
-            region: region_run.region.clone(),
+            region: client.region_for_input(region_run.region.as_deref()),
             parameters: by_name(&parameters),
             options: Options { dry_run: self.dry_run, ..Options::default() },
             started_by: show::caller_name(&client.caller).to_owned(),
@@ -126,7 +126,7 @@ impl Adopt {
 /// CloudFormation returns such characters as question marks, so `Café` becomes `Caf?`. The run uses the app's strings
 /// to repair the template that it reads from CloudFormation. The strings are optional, so a failure returns none.
 fn non_ascii_texts(app: &App, region_run: &NamedStacks, client: &Client) -> Vec<String> {
-    let region = region_run.region.as_deref().unwrap_or(client.region.as_str());
+    let region = region_run.region.as_deref().unwrap_or(client.default_region.as_str());
     let Ok(account) = client.account.parse() else { return Vec::new() };
     let Ok(region) = region.parse() else { return Vec::new() };
 
@@ -162,7 +162,7 @@ async fn add_rollback_hint(error: Error, client: &Client, region_run: &NamedStac
         return error;
     }
 
-    let region = region_run.region.as_deref().unwrap_or(client.region.as_str());
+    let region = region_run.region.as_deref().unwrap_or(client.default_region.as_str());
     let mut unfinished = Vec::new();
     for key in region_run.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
         if client.in_cloudformation(&key).await == Ok(InCloudFormation::BeingAdopted) {

@@ -128,6 +128,9 @@ impl Release {
             terminal.print(&summary.text());
             summaries.push(summary);
         }
+        if let Some(warning) = summary::general_warning(&plans) {
+            terminal.print(warning);
+        }
 
         // Collect all obstacles, so that one error lists them all.
         let plans: Vec<&HandBack> = plans.iter().collect();

@@ -56,7 +56,7 @@ struct RunFacts {
 
 fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
-    let warnings = [result.warnings.clone(), result.warnings_of_retained()].concat();
+    let warnings = [terminal.unseen_warnings(&result.warnings), result.warnings_of_retained()].concat();
     for (sentences, label) in [(&result.notices, "notice"), (&warnings, "warning")] {
         let label = terminal.paint_result(Color::Yellow, label);
         lines.extend(

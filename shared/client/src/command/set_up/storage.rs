@@ -121,9 +121,16 @@ async fn invoke(payload: &Value, config: &Config, terminal: &Terminal) -> Result
         return Ok(None);
     }
     let client = connect(config, terminal).await?;
+    let mut payload = payload.clone();
+    if payload["action"] != "info"
+        && let Some(region) = client.region_for_input(payload["region"].as_str())
+    {
+        payload["region"] = json!(region);
+    }
+
     // An invocation that cannot finish responds with `"done": false`, and the next one continues its work.
     let response = loop {
-        let response = client.invoke(FUNCTION, payload).await?;
+        let response = client.invoke(FUNCTION, &payload).await?;
         if response["done"] != false {
             break response;
         }

@@ -22,6 +22,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::check_version;
+use super::newer_schema::unknown_in_asset_manifest;
 use crate::assembly::archive::path::{folder, resolve};
 use crate::assembly::fields::{Fields, parse_json};
 use crate::error::{Code, Error, Result};
@@ -187,7 +188,7 @@ impl AssetManifest {
         let document = format!("the asset manifest `{path}`");
         let value = parse_json(bytes, Code::InvalidAssembly, &document)?;
         let fields = Fields::root(&value, Code::InvalidAssembly, &document)?;
-        check_version(&fields, &document)?;
+        check_version(&fields, &document, || unknown_in_asset_manifest(&value))?;
         let folder = folder(path);
         Ok(Self {
             path: path.to_owned(),
@@ -435,7 +436,7 @@ mod tests {
             |source: serde_json::Value| json!({"version": "1.0.0", "files": {"f": {"source": source}}});
         let table = [
             (json!({}), Code::InvalidAssembly, "`version`"),
-            (json!({"version": "99.0.0"}), Code::UnsupportedAssemblyVersion, "99.0.0"),
+            (json!({"version": "99.0.0", "models": {}}), Code::UnsupportedAssemblyVersion, "99.0.0"),
             (json!({"version": "1.0.0", "files": {"f": {}}}), Code::InvalidAssembly, "`files.f.source`"),
             (file(json!({})), Code::InvalidAssembly, "`files.f.source.path`"),
             (

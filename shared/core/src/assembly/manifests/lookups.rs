@@ -22,7 +22,7 @@ use super::tree::{Assembly, AssemblyStack};
 use crate::assembly::stacks::selection::MAX_LISTED;
 use crate::error::{Code, Error, Result};
 use crate::json;
-use crate::text::several;
+use crate::text::{abridged, several};
 
 /// The dummy values of aws-cdk-lib by context provider, separated by spaces. They are listed here because the field
 /// `dummyValue` of a manifest lacks those of a VPC, and older manifests have no such field.
@@ -41,9 +41,9 @@ const DUMMY_VALUES: [(&str, &str); 5] = [
 pub(crate) struct LookupEvidence<'d> {
     /// Its templates and asset manifests.
     pub documents: Vec<&'d [u8]>,
-    /// Whether any construct of the stack has an error annotation. A construct adds one if the CDK CLI has tried its
-    /// lookup and failed. The text of the error is not examined.
-    pub has_errors: bool,
+    /// The errors that the constructs of the stack have reported. A construct adds one if the CDK CLI has tried its
+    /// lookup and failed.
+    pub errors: Vec<String>,
 }
 
 impl LookupEvidence<'_> {
@@ -131,6 +131,7 @@ pub(crate) fn check<'d>(
 ) -> Result<()> {
     // The keys of the context values that a selected stack lacks, or may lack.
     let mut missing_keys = BTreeSet::new();
+    let mut errors = BTreeSet::new();
     for stack in selected.iter().filter(|stack| !stack.missing_context.is_empty()) {
         let evidence = evidence_of(stack);
         for lookup in &stack.missing_context {
@@ -139,10 +140,15 @@ pub(crate) fn check<'d>(
                 || may_have_made_lookup(stack, &evidence, &owners, &evidence_of)
             {
                 missing_keys.insert(lookup.key.as_str());
+                errors.extend(evidence.errors.iter().cloned());
             }
         }
     }
-    if missing_keys.is_empty() { Ok(()) } else { Err(missing_context_error(&missing_keys)) }
+    if missing_keys.is_empty() {
+        Ok(())
+    } else {
+        Err(missing_context_error(&missing_keys, &Vec::from_iter(errors)))
+    }
 }
 
 /// Whether a stack is among the possible `owners` of a lookup, and nothing shows that another one has made it.
@@ -155,32 +161,34 @@ fn may_have_made_lookup<'d>(
     if !owners.iter().any(|owner| is_same_stack(owner, stack)) {
         return false;
     }
-    if evidence.has_errors {
+    if !evidence.errors.is_empty() {
         return true;
     }
 
     // This stack has reported no error, so an error among the owners is that of another stack. Only such an error
     // clears this stack. A dummy value in another stack does not, because this stack may have used the same lookup in
     // an `if`, which leaves no dummy value in its template.
-    let other_owner_has_errors = owners.iter().any(|owner| evidence_of(owner).has_errors);
+    let other_owner_has_errors = owners.iter().any(|owner| !evidence_of(owner).errors.is_empty());
     !other_owner_has_errors
 }
 
-fn missing_context_error(missing_keys: &BTreeSet<&str>) -> Error {
+fn missing_context_error(missing_keys: &BTreeSet<&str>, errors: &[String]) -> Error {
     let shown_keys: Vec<&str> = missing_keys.iter().copied().take(MAX_LISTED).collect();
     let quoted_keys = shown_keys.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
-    Error::new(
-        Code::MissingContext,
-        format!(
-            "the app's lookups have not run, so it was synthesized without {}: {quoted_keys}",
-            several(missing_keys.len(), "context value")
-        ),
-    )
-    .hint(
-        "run `cdk synth` once with credentials of the account, commit `cdk.context.json`, and deploy \
-         again",
-    )
-    .detail("keys", shown_keys)
+    let missing =
+        format!("synthesized without {}: {quoted_keys}", several(missing_keys.len(), "context value"));
+
+    let (message, first_step) = if errors.is_empty() {
+        (format!("the app's lookups have not run, so it was {missing}"), "")
+    } else {
+        let errors = abridged(errors, MAX_LISTED, "; ");
+        (format!("the app was {missing}. It reports: {errors}"), "correct what the app reports; then ")
+    };
+    Error::new(Code::MissingContext, message)
+        .hint(format!(
+            "{first_step}run `cdk synth` once with credentials of the account, commit `cdk.context.json`, and deploy again"
+        ))
+        .detail("keys", shown_keys)
 }
 
 #[cfg(test)]

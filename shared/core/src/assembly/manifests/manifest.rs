@@ -10,17 +10,15 @@ use serde_json::Value;
 
 use super::lookups;
 use super::metadata::Metadata;
+use super::newer_schema::{refuse_unknown, unknown_in_manifest};
 use crate::assembly::archive::path::resolve;
 use crate::assembly::fields::{Fields, parse_json};
 use crate::assembly::templates::forget::FORGOTTEN;
-use crate::error::{Code, Error, Result};
-use crate::next_command::NextCommand;
+use crate::error::{Code, Result};
 
 /// The newest schema of cloud assemblies that cdkd understands, as the major version in `manifest.json` and
-/// `*.assets.json`. aws-cdk-lib 2.280.0 writes this one. Each addition to the schema raises the version, and
-/// a tool that does not know an addition may deploy something else than the app says. Therefore cdkd refuses
-/// newer versions, as the CDK CLI does.
-pub(crate) const MAX_SCHEMA: u64 = 56;
+/// `*.assets.json`. For newer ones, see `newer_schema`.
+pub(crate) const MAX_SCHEMA: u64 = 57;
 
 /// The content of a `manifest.json`.
 #[derive(Clone, Debug, PartialEq)]
@@ -145,7 +143,7 @@ impl Manifest {
         let document = format!("the manifest `{path}`");
         let value = parse_json(bytes, Code::InvalidAssembly, &document)?;
         let fields = Fields::root(&value, Code::InvalidAssembly, &document)?;
-        let version = check_version(&fields, &document)?;
+        let version = check_version(&fields, &document, || unknown_in_manifest(&value))?;
         let mut artifacts = IndexMap::new();
         for (id, artifact) in fields.objects("artifacts")? {
             artifacts.insert(id.to_owned(), read_artifact(id, &artifact, folder)?);
@@ -164,8 +162,13 @@ impl Manifest {
     }
 }
 
-/// Checks the field `version` of a manifest or an asset manifest, and returns it as it is written.
-pub(super) fn check_version(fields: &Fields<'_>, document: &str) -> Result<String> {
+/// Checks the field `version` of a manifest or an asset manifest, and returns it as it is written. A newer version is
+/// refused if `find_unknown` returns anything.
+pub(super) fn check_version(
+    fields: &Fields<'_>,
+    document: &str,
+    find_unknown: impl FnOnce() -> Vec<String>,
+) -> Result<String> {
     let version = fields.required_text("version")?;
     let major = version.split('.').next().unwrap_or_default();
     let is_number = !major.is_empty() && major.bytes().all(|byte| byte.is_ascii_digit());
@@ -175,18 +178,7 @@ pub(super) fn check_version(fields: &Fields<'_>, document: &str) -> Result<Strin
 
     // A version with too many digits for a number is a newer one as well.
     if major.parse::<u64>().unwrap_or(u64::MAX) > MAX_SCHEMA {
-        return Err(Error::new(
-            Code::UnsupportedAssemblyVersion,
-            format!(
-                "{document} has schema version {version}; this cdkd supports versions up to {MAX_SCHEMA}"
-            ),
-        )
-        .hint(format!(
-            "upgrade cdkd with {}, or synthesize the app with an older version of aws-cdk-lib",
-            NextCommand::upgrade()
-        ))
-        .detail("version", version)
-        .detail("supported", MAX_SCHEMA));
+        refuse_unknown(document, version, &find_unknown())?;
     }
     Ok(version.to_owned())
 }
@@ -370,19 +362,22 @@ mod tests {
     }
 
     #[test]
-    fn schema_versions_up_to_the_newest_known_one_are_accepted() {
-        for version in ["0.36.0", "1.16.0", "36.3.0", "53.0.0", "56.0.0", "56.9.9", "56"] {
-            assert!(parse(&json!({"version": version})).is_ok(), "{version}");
+    fn a_newer_schema_version_is_refused_only_for_what_is_unknown() {
+        let with_version = |version: &str, property: &str| {
+            let mut manifest = manifest_of(&json!({"S": stack(&[])}));
+            manifest["version"] = json!(version);
+            manifest["artifacts"]["S"]["properties"][property] = json!(true);
+            parse(&manifest)
+        };
+        for version in ["0.36.0", "1.16.0", "36.3.0", "57.9.9", "57"] {
+            assert!(with_version(version, "madeUp").is_ok(), "{version}");
         }
-        for version in ["57.0.0", "99999.0.0", "99999999999999999999999.0.0"] {
-            let error = parse(&json!({"version": version})).unwrap_err();
+        for version in ["58.0.0", "99999999999999999999999.0.0"] {
+            assert!(with_version(version, "terminationProtection").is_ok(), "{version}");
+            let error = with_version(version, "madeUp").unwrap_err();
             assert_eq!(error.code(), Code::UnsupportedAssemblyVersion);
-            assert!(error.message().contains(version) && error.message().contains("up to 56"), "{error}");
-            assert!(error.hint_text().unwrap().contains("upgrade cdkd"));
+            assert!(error.message().contains("`artifacts.S.properties.madeUp`"), "{error}");
         }
-        // The version is checked before the rest, because a newer manifest may have another form.
-        let newer = json!({"version": "57.0.0", "artifacts": []});
-        assert_eq!(parse(&newer).unwrap_err().code(), Code::UnsupportedAssemblyVersion);
     }
 
     #[test]

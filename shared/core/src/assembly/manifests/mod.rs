@@ -9,6 +9,7 @@ pub mod findings;
 pub(super) mod lookups;
 pub mod manifest;
 pub mod metadata;
+mod newer_schema;
 pub mod resource;
 pub mod tree;
 pub(super) mod validation;

@@ -90,22 +90,22 @@ fn describe(plugin: &Value, violation: &Value, path: &str) -> String {
     format!("{place}: {rule} ({}): {description}", text(&plugin["pluginName"]))
 }
 
-/// Whether a report has an error at a construct of the stack with the construct path `stack`. Newer apps report their
+/// Returns the errors of a report at the constructs of the stack with the construct path `stack`. Newer apps report their
 /// annotations there. An error of the whole app does not count, because the caller wants to know which stack has made a
 /// failed lookup.
-pub(crate) fn has_error_in(report: &[u8], stack: &str) -> bool {
+pub(crate) fn errors_in(report: &[u8], stack: &str) -> Vec<String> {
     // A report that is not JSON has no errors here. It is `check` that refuses it.
     let report: Value = serde_json::from_slice(report).unwrap_or_default();
+    let mut errors = Vec::new();
     for plugin in items(&report["pluginReports"]) {
-        for violation in items(&plugin["violations"]) {
-            if violation["severity"] == "error"
-                && violating_paths(violation).any(|path| !path.is_empty() && is_within(path, stack))
-            {
-                return true;
-            }
+        for violation in
+            items(&plugin["violations"]).iter().filter(|violation| violation["severity"] == "error")
+        {
+            let paths = violating_paths(violation).filter(|path| !path.is_empty() && is_within(path, stack));
+            errors.extend(paths.map(|path| format!("{path}: {}", text(&violation["description"]))));
         }
     }
-    false
+    errors
 }
 
 /// Returns the paths of the constructs of a violation. An empty path stands for the whole app.

@@ -89,10 +89,15 @@ impl AssemblyReader {
             document_files.filter_map(|path| self.documents.get(path)).map(Vec::as_slice).collect();
 
         let annotations = self.metadata(stack).map_or_default(|metadata| metadata.annotations);
-        let report = self.documents.get(validation::REPORT);
-        let has_errors = annotations.iter().any(|annotation| annotation.level == Level::Error)
-            || report.is_some_and(|report| validation::has_error_in(report, &stack.artifact.display_name));
-        LookupEvidence { documents, has_errors }
+        let failed = annotations.iter().filter(|annotation| annotation.level == Level::Error);
+        let mut errors: Vec<String> =
+            failed.map(|error| format!("{}: {}", error.construct, error.text)).collect();
+        if let Some(report) = self.documents.get(validation::REPORT)
+            && errors.is_empty()
+        {
+            errors = validation::errors_in(report, &stack.artifact.display_name);
+        }
+        LookupEvidence { documents, errors }
     }
 
     /// Returns a document that has been supplied. Fails with `InternalError` for any other path.

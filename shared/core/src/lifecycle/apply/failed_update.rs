@@ -48,8 +48,7 @@ impl Deploy<'_> {
         state.note_failed_rollback(engine.nonce_of_run());
         let message = format!(
             "an earlier deploy failed and may have changed `{}`. That change could not be undone: {}. \
-             This deploy continues, and the next one tries the undo again. To replace the resource \
-             instead, give it another logical id",
+             This deploy continues, and the next one tries the undo again. To replace the resource by an empty one instead, give it another logical id",
             target.address,
             error.message()
         );

@@ -93,7 +93,7 @@ impl Deploy<'_> {
                  did not show. cdkd stopped, and did not replace it",
                 step.address, step.type_name
             );
-            let hint = "to keep the resource, undo your change of it in the app; to replace it, give it another \
+            let hint = "to keep the resource, undo your change of it in the app; to replace it by an empty one, give it another \
              logical id";
             return Err(Error::new(Code::ProvisioningFailed, message)
                 .hint(hint)

@@ -13,7 +13,7 @@ use crate::error::{Code, Error, Result};
 use crate::json::strings;
 use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::name::{PhysicalId, ResourceType};
-use crate::protocol::call::{End, Request, failed_call};
+use crate::protocol::call::{End, Request, failed_call, hint_for_taken_name};
 use crate::protocol::recorded::RecordedResource;
 use crate::provider::ProviderKind;
 use crate::safeguard::Safeguard;
@@ -134,7 +134,10 @@ impl Engine<'_> {
         // taken.
         let is_read_conclusive = create_would_overwrite || schema.name.is_some();
         if exists && is_read_conclusive {
-            return Err(self.name_is_taken(address, identity, "it already exists"));
+            let physical_id =
+                identifier.as_ref().map(|identifier| schema::reference(type_name, identifier, properties));
+            let hint = hint_for_taken_name(self.key(), address, physical_id.as_deref());
+            return Err(self.name_is_taken(address, identity, "it already exists").hint(hint));
         }
         Ok(!exists)
     }

@@ -145,8 +145,7 @@ impl<'r> Rollback<'r> {
             }
         }
         errors.extend(self.differences(&errors));
-        // This combines the errors as `Error::all` does, except that a retryable error is returned alone.
-        Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
+        Error::all(errors).map(|()| End::Done)
     }
 
     /// Whether a restore may have failed because its name was taken, and one of the `seen_resources` has left the

@@ -10,6 +10,7 @@ use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::temporary_stack::CANNOT_IMPORT;
 use crate::provider::{CANCELLED, Intent};
 use crate::resource_types::facts;
+use crate::text::quoted;
 
 /// Returns the error of a call that has failed, or that was not sent because it would have.
 pub(crate) fn failed_call(
@@ -51,6 +52,21 @@ pub(crate) fn failed_call(
     }
 }
 
+/// `physical_id` is that of the existing resource, if it is known.
+pub(crate) fn hint_for_taken_name(
+    key: &RecordKey,
+    address: &ResourceAddress,
+    physical_id: Option<&str>,
+) -> String {
+    let adoption = format!("{}:{address}={}", key.stack.root(), physical_id.unwrap_or("ID"));
+    let explanation = if physical_id.is_none() { ", where ID is its physical id" } else { "" };
+    format!(
+        "a resource with that name exists: choose another name. If you only renamed the construct, deploy with \
+         `--moves auto`. To import the existing resource, deploy with `--adopt {}`{explanation}",
+        quoted(&adoption)
+    )
+}
+
 /// Returns what the user can do about a failed call.
 fn hint_for_failure(
     key: &RecordKey,
@@ -60,7 +76,6 @@ fn hint_for_failure(
     message: &str,
 ) -> String {
     let (_, logical_id) = address.parts();
-    let stack = key.stack.root();
     let destroy_but_retain = NextCommand::destroy([key]).retaining(&logical_id);
 
     let hint: &str = match code {
@@ -69,18 +84,13 @@ fn hint_for_failure(
         ),
         _ if operation == Operation::Update && message.contains("is in DELETE_FAILED state") => &format!(
             "an earlier delete of this resource failed, so it cannot be updated; replace it by deploying \
-             with `--recreate {address}`"
+             with `--recreate {address}`, which loses its data"
         ),
         "AlreadyExists" if version_in_unchanged_error(message).is_some() => {
             "Lambda publishes a version only after a change. Change anything in the function, such as its \
              description. If only the logical id of the version changed, deploy with `--moves auto`"
         }
-        "AlreadyExists" => &format!(
-            "a resource with that name exists: choose another name. If you only renamed the construct, \
-             deploy with `--moves auto`. To import the existing resource, deploy with `--adopt \
-             {stack}:{address}=ID`, where ID is its physical id. If it has a fixed name and \
-             `RemovalPolicy.RETAIN`, `--import-existing-resources` is enough"
-        ),
+        "AlreadyExists" => &hint_for_taken_name(key, address, None),
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission: add the ARN of a managed policy that allows the \
              action to `ExecPolicies`, a parameter of cdkd's own CloudFormation stack. If that \
@@ -106,7 +116,7 @@ fn hint_for_failure(
         CANNOT_IMPORT => {
             "cdkd makes this change by importing the resource into a temporary CloudFormation stack. \
              Fix the cause that the message names, and deploy again. Or add `--recreate` with the \
-             resource's logical id, which replaces it with a new resource"
+             resource's logical id, which replaces it with a new resource, without its data"
         }
         RESPONSE_EXPIRED => "deploy again, which sends the request to the handler once more",
         CANCELLED => "the request was cancelled; deploy again when you are ready",

@@ -19,7 +19,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use self::carry::{Carried, Carry};
-pub(crate) use self::errors::failed_call;
+pub(crate) use self::errors::{failed_call, hint_for_taken_name};
 use self::outcome::states_of_puts;
 pub use self::recorded_attributes::attributes;
 pub(crate) use self::recorded_attributes::attributes_of_identifier;

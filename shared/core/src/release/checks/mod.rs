@@ -118,8 +118,7 @@ fn find_refusal(
     if revision.templates.get(path).is_some_and(|template| has_no_resources(template, record)) {
         return Some(Refusal {
             reason: "it has no resources any more, and CloudFormation refuses such a template".to_owned(),
-            hint: "give the stack a resource, deploy it, and release again. If you no longer need the stack, remove it \
-                   instead: destroy it, or take a nested stack out of the app and deploy",
+            hint: "give the stack a resource, deploy it, and release again. If you no longer need the stack and its data, remove it instead: destroy it, or take a nested stack out of the app and deploy",
         });
     }
 

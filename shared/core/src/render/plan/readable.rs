@@ -6,7 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 use super::groups::without_position;
 use crate::schema::ValueType;
@@ -24,6 +27,9 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
         if plan.is_pruned() {
             plan.settings.retain(|setting| setting.path != "Pruned");
             plan.warnings.insert(0, "the stack is destroyed".to_owned());
+        }
+        for resource in plan.resources.iter_mut().filter(|resource| !resource.is(Operation::Create)) {
+            resource.properties = resource.properties.iter().flat_map(split_user_data).collect();
         }
         if verbose {
             continue;
@@ -129,6 +135,40 @@ fn shorten_source_condition(statement: &mut Value) {
 fn only_entry(object: &Value) -> Option<(&String, &Value)> {
     let entries = object.as_object()?;
     if entries.len() == 1 { entries.iter().next() } else { None }
+}
+
+/// Decodes the user data of a server, and returns the lines that differ.
+fn split_user_data(difference: &Difference) -> Vec<Difference> {
+    let decoded = |side: &Option<Value>| match side {
+        Some(encoded) => String::from_utf8(STANDARD.decode(encoded.as_str()?).ok()?).ok(),
+        None => Some(String::new()),
+    };
+    if !difference.path.ends_with("UserData") {
+        return vec![difference.clone()];
+    }
+    let (Some(before), Some(after)) = (decoded(&difference.before), decoded(&difference.after)) else {
+        return vec![difference.clone()];
+    };
+
+    let [before, after] = [&before, &after].map(|text| Vec::from_iter(text.split('\n')));
+    let path = |index: usize| format!("{} (line {})", difference.path, index + 1);
+    let mut lines = Vec::new();
+    for operation in capture_diff_slices(Algorithm::Myers, &before, &after) {
+        let (tag, removed, added) = operation.as_tag_tuple();
+        if tag != DiffTag::Equal {
+            lines.extend(removed.map(|index| Difference {
+                path: path(index),
+                before: Some(json!(before[index])),
+                after: None,
+            }));
+            lines.extend(added.map(|index| Difference {
+                path: path(index),
+                before: None,
+                after: Some(json!(after[index])),
+            }));
+        }
+    }
+    lines
 }
 
 /// Compares two texts that are objects in JSON, such as definitions of a state machine, leaf by leaf.

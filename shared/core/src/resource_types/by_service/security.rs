@@ -95,6 +95,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             // A name that ends with `-` and six characters would be mistaken for the random part of the ARN. The hash
             // at the end of a generated name has ten, so such a name is safe.
             naming: Naming::AnyCase("Name", 512),
+            omits_stack: true,
             ..NameFacts::ORDINARY
         },
         request: RequestFacts {

@@ -10,6 +10,7 @@ use super::assets::Upload;
 use super::config::RunConfig;
 use crate::assembly::SelectedStack;
 use crate::assembly::manifests::asset_manifest::AssetManifest;
+use crate::assets::inner_templates::InnerTemplate;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::run::{document, id_in_run};
@@ -36,6 +37,8 @@ pub struct DeclaredAssets {
     pub manifests: Vec<AssetManifest>,
     /// The paths of the stack's templates. The manifests list them too, but they are not published.
     pub templates: BTreeSet<String>,
+    #[serde(default, rename = "innerTemplates", skip_serializing_if = "Vec::is_empty")]
+    pub inner_templates: Vec<InnerTemplate>,
 }
 
 document!(AssemblyDocument, "assembly.json", config.run.execution);
@@ -51,8 +54,8 @@ impl AssemblyDocument {
     }
 }
 
-impl From<&SelectedStack> for DeclaredAssets {
-    fn from(stack: &SelectedStack) -> Self {
-        Self { manifests: stack.asset_manifests.clone(), templates: stack.template_paths() }
+impl DeclaredAssets {
+    pub fn new(stack: &SelectedStack, inner_templates: Vec<InnerTemplate>) -> Self {
+        Self { manifests: stack.asset_manifests.clone(), templates: stack.template_paths(), inner_templates }
     }
 }

@@ -205,7 +205,9 @@ fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
             "a new {type_name} may be the same physical resource as the old one, and deleting the old one \
          would then delete the new one too"
         );
-        return Err(refusal(name, &why).hint("remove it from the app, deploy, and add it again"));
+        return Err(
+            refusal(name, &why).hint("if its data may go, remove it from the app, deploy, and add it again")
+        );
     }
     Ok(())
 }

@@ -147,6 +147,10 @@ impl UnplannedStack {
         let retired = self.record.retired_exports();
         let resources = stack_plan::PlannedResources::new(&self.record, plan);
         let sources = ValueSources { resources: &resources, imports: &resources.with_imports(imported) };
+        // A rollback or a revert repeats what was live, and has no app that could follow the hint.
+        if self.stack.inputs.config.repeated_revision.is_none() && self.rollback_resources().is_none() {
+            stack_plan::checks::secret_names::check(tree, sources)?;
+        }
 
         let mut parts = IndexMap::new();
         for (path, stack) in tree.stacks() {
@@ -252,7 +256,7 @@ impl UnplannedStack {
         let stack = &self.key().stack;
         error.hint(format!(
             "give the resource another name in the app. Or, since no deploy of `{stack}` has finished \
-             yet, start over: run {} and deploy again",
+             yet, start over: run {}, which deletes what it has so far, and deploy again",
             NextCommand::destroy([self.key()])
         ))
     }

@@ -18,8 +18,9 @@ use serde_json::Value;
 
 use crate::address::StackPath;
 use crate::assembly::stacks::glob::glob_matches;
-use crate::assets::collect::{Destination, collect};
-use crate::assets::images::collect_images;
+use crate::assets::collect::{Destination, File, collect, merge};
+use crate::assets::images::{Image, collect_images, merge_images};
+use crate::assets::inner_templates::InnerTemplate;
 use crate::assets::rewrite::Constants;
 use crate::assets::table::{
     AssetRedirections, DeployTarget, Keys, Storage, StorageKind, bootstrap_environment, keys,
@@ -111,18 +112,64 @@ impl<'a> AssetStorages<'a> {
         let target = DeployTarget { account: self.account, region: &key.region };
         let redirections = AssetRedirections::new(&declared.manifests, &asset_keys, target, storage);
 
-        let redirected_address = |bucket: &str, object_key: &str, region: Option<&str>| {
-            redirections.bucket_and_key(bucket, object_key, region)
-        };
-        let files =
-            collect(key.stack.as_str(), &declared.manifests, &declared.templates, redirected_address)?;
-        let images = collect_images(key, &declared.manifests, &redirections)?;
+        let Assets { mut files, mut images } = self.collect_assets(key, &redirections)?;
+
+        if !redirections.is_empty() {
+            let refusals = declared.inner_templates.iter().filter_map(InnerTemplate::refusal);
+            Error::all(refusals.collect())
+                .map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
+            let copies = self.copies_for_inner_templates(key)?;
+            files = merge(files.into_iter().chain(copies.files))?;
+            images = merge_images(images.into_iter().chain(copies.images));
+        }
 
         let buckets = files.iter().map(|file| (StorageKind::Bucket, file.destination()));
         let repositories = images.iter().map(|image| (StorageKind::Repository, image.destination()));
         self.check_destinations(buckets.chain(repositories))
             .map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
         Ok((redirections, Assets { files, images }))
+    }
+
+    fn collect_assets(&self, key: &RecordKey, redirections: &AssetRedirections) -> Result<Assets> {
+        let declared = self.assembly.assets_of(key)?;
+        let address = |bucket: &str, object_key: &str, region: Option<&str>| {
+            redirections.bucket_and_key(bucket, object_key, region)
+        };
+        Ok(Assets {
+            files: collect(key.stack.as_str(), &declared.manifests, &declared.templates, address)?,
+            images: collect_images(key, &declared.manifests, redirections)?,
+        })
+    }
+
+    /// Returns the assets that the inner templates of a stack name, with the destinations that CDK has given them.
+    fn copies_for_inner_templates(&self, key: &RecordKey) -> Result<Assets> {
+        let inner_templates = &self.assembly.assets_of(key)?.inner_templates;
+        let mut copies = Assets::default();
+        if inner_templates.is_empty() {
+            return Ok(copies);
+        }
+
+        let is_named =
+            |asset_key: &str| inner_templates.iter().any(|template| template.keys.contains(asset_key));
+        for owner in self.assembly.config.stacks() {
+            let target = DeployTarget { account: self.account, region: &owner.region };
+            let unchanged = AssetRedirections::new(&[], &Keys::default(), target, None);
+            // The owner of an asset that cannot be published reports that itself.
+            let Ok(Assets { files, images }) = self.collect_assets(&owner, &unchanged) else { continue };
+            copies.files.extend(
+                files
+                    .into_iter()
+                    .filter(|file| is_named(&file.key))
+                    .map(|file| File { is_copy: true, ..file }),
+            );
+            copies.images.extend(
+                images
+                    .into_iter()
+                    .filter(|image| is_named(&image.name.tag))
+                    .map(|image| Image { is_copy: true, ..image }),
+            );
+        }
+        Ok(copies)
     }
 
     /// Checks that the installation may publish to all these buckets and repositories (requirement U5). The asset
@@ -304,6 +351,7 @@ mod tests {
         let assets = DeclaredAssets {
             manifests: vec![manifest(&json!({"a": file("code", "k.zip"), "t": file("t.json", "t.json")}))],
             templates: ["t.json".to_owned()].into(),
+            inner_templates: Vec::new(),
         };
         AssemblyDocument {
             config: serde_json::from_value(config).unwrap(),

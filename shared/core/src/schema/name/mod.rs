@@ -23,6 +23,7 @@ use crate::resource_types::{Naming, Suffix, facts};
 
 /// The number of base32 digits in the hash of a name. They contain 50 bits.
 const HASH_LENGTH: usize = 10;
+const BASE32: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 /// cdkd sets no name if a type allows only names shorter than this. They would not have enough room for the
 /// hash, the name of the stack and the logical id.
 const SHORTEST_NAME: usize = 16;
@@ -45,6 +46,8 @@ pub struct NameRule {
     pub reserved: &'static [&'static str],
     /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
     pub named_otherwise_by: &'static [&'static str],
+    /// Whether the name consists of only the logical id and the hash.
+    pub omits_stack: bool,
 }
 
 /// The facts from which a physical name is created.
@@ -89,6 +92,7 @@ impl NameRule {
             suffix: None,
             reserved: &[],
             named_otherwise_by: &[],
+            omits_stack: false,
         }
     }
 
@@ -101,7 +105,8 @@ impl NameRule {
             return None;
         }
 
-        let mut stack = self.with_allowed_characters(seed.stack.as_str());
+        let mut stack =
+            if self.omits_stack { String::new() } else { self.with_allowed_characters(seed.stack.as_str()) };
         if self.reserved.iter().any(|prefix| stack.to_ascii_lowercase().starts_with(prefix)) {
             stack = format!("cdkd{separator}{stack}");
         }
@@ -165,12 +170,17 @@ impl fmt::Display for NameRule {
 /// Returns the first 50 bits of a SHA-256 in lower-case base32. The hash covers the parts of the seed, one on
 /// each line, which is unambiguous because no part contains a line break.
 fn hash(seed: &NameSeed<'_>) -> String {
-    const BASE32: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let NameSeed { account, region, stack, salt, logical_id, generation } = seed;
     let digest = Sha256::digest(format!("{account}\n{region}\n{stack}\n{salt}\n{logical_id}\n{generation}"));
     // Each digit takes five bits, from the highest down.
     let bits = digest.iter().take(8).fold(0_u64, |bits, byte| bits << 8 | u64::from(*byte));
     (0..HASH_LENGTH).map(|i| char::from(BASE32[((bits >> (59 - 5 * i)) & 31) as usize])).collect()
+}
+
+/// Whether a name ends as those that cdkd generates.
+pub(crate) fn ends_with_hash(name: &str) -> bool {
+    let hash = name.rsplit('-').next().unwrap_or_default();
+    hash.len() == HASH_LENGTH && hash.bytes().all(|digit| BASE32.contains(&digit))
 }
 
 /// Returns `{stack}-{logicalId}-{hash}` without applying a naming rule. `expanded_reference` uses it as the physical id
@@ -193,6 +203,7 @@ pub(super) fn apply_naming_facts(schema: &mut TypeSchema) {
     if let Some(rule) = &mut schema.name {
         rule.suffix = facts.names.name_suffix;
         rule.named_otherwise_by = facts.names.named_otherwise_by;
+        rule.omits_stack = facts.names.omits_stack;
         rule.reserved = facts.names.reserved_prefixes;
     }
 }
@@ -255,6 +266,7 @@ pub(super) mod tests {
             ("AWS::SQS::Queue", "App", "Jobs", json!({"FifoQueue": false}), "App-Jobs-#"),
             ("AWS::SNS::Topic", "App", "News", json!({"FifoTopic": true}), "App-News-#.fifo"),
             ("AWS::S3::Bucket", "MyApp", "Uploads", json!({}), "myapp-uploads-#"),
+            ("AWS::SecretsManager::Secret", "shop-prod", "Password1A", json!({}), "Password1A-#"),
             // The stack is nested, or its name contains several separators in a row.
             ("AWS::SQS::Queue", "App~Child", "Jobs", json!({}), "App-Child-Jobs-#"),
             ("AWS::RDS::DBCluster", "a--b-", "Db", json!({}), "a-b-db-#"),

@@ -60,8 +60,7 @@ impl Obstacle {
              and deploy"
             }
             Self::Identifier => {
-                "the secret is part of a physical id, so cdkd cannot remove it; replace the resource \
-                 with one that has another name"
+                "the secret is part of a physical id, so cdkd cannot remove it; replace the resource with one that has another name, and copy its data yourself"
             }
             Self::CreateOnly => {
                 "use a dynamic reference to the secret for this property in the app, and deploy"

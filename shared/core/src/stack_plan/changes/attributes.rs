@@ -121,7 +121,9 @@ impl Update {
         }
 
         // `DoubtAttributes` is always on, except in tests that show what happens if all attributes are assumed to stay.
-        if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
+        let follows_from_id =
+            is_locator(name) && is_built_from_id(&recorded_text, state.id()) && !self.changes_arn;
+        if is_identity(type_name, name) || follows_from_id || !Safeguard::DoubtAttributes.is_on() {
             return AttributePrediction::Stays;
         }
 
@@ -285,9 +287,17 @@ fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
         return true;
     }
 
-    let is_id_or_arn =
-        attribute.ends_with("Id") || attribute.ends_with("Arn") || DEFAULTS_OF_VPC.contains(&attribute);
+    let is_id_or_arn = ["Id", "ID", "Arn", "ARN"].iter().any(|ending| attribute.ends_with(ending))
+        || DEFAULTS_OF_VPC.contains(&attribute);
     is_id_or_arn && schema.is_read_only(&path)
+}
+
+/// Whether the value of an attribute is made of whole parts of the physical id, which no update changes. Examples are the
+/// name of an ECS service, and the full name of a target group.
+fn is_built_from_id(value: &str, physical_id: &str) -> bool {
+    let parts_of = |text| str::split(text, [':', '/', '|']).collect::<Vec<_>>();
+    let parts = parts_of(value);
+    !value.is_empty() && parts_of(physical_id).windows(parts.len()).any(|window| window == parts)
 }
 
 /// Whether the name of an attribute suggests a stable address or name, such as `Endpoint.Address`.
@@ -311,6 +321,18 @@ mod tests {
     use super::AttributePrediction::{Becomes, MayChange, Stays};
     use super::*;
     use crate::template::ChangeLikelihood::{OnReplacement, OnUpdate, Unexpected};
+
+    #[test]
+    fn a_new_image_keeps_the_name_of_its_service() {
+        let mut service = ResourceState::new(
+            "AWS::ECS::Service",
+            "arn:aws:ecs:eu-west-1:123456789012:service/shop/web|shop",
+        );
+        service.set_attributes(json!({ "Name": "web" }).as_object().cloned().unwrap());
+        let changed = vec!["TaskDefinition".to_owned()];
+        let update = Update { desired: json!({}), changed, likelihood: Some(OnUpdate), changes_arn: false };
+        assert_eq!(update.attribute(&service, "Name"), Stays);
+    }
 
     #[test]
     fn e47_an_attribute_stays_or_follows_a_property_or_is_unknown() {

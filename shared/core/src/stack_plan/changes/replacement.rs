@@ -8,13 +8,16 @@
 //! state, and `decide` also at a changed type, `--recreate` and outdated snapshots. The planner takes the operation of
 //! a step from `decide`.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
+use super::diff::copy_equivalent_spelling;
 use crate::error::{Code, Error, Result};
 use crate::name::ResourceType;
 use crate::provider::ProviderKind;
 use crate::provider::single_resource_stack::{fixed_stack_name, leaves_nothing_to_delete};
-use crate::resource_types::facts;
+use crate::resource_types::{facts, replacing_property};
 use crate::schema::{self, PropertyPath, TypeSchema, changed, loosely_equal};
 use crate::stack_plan::removal::deletes::{deletion_policy, is_deleting, policy_of};
 use crate::state::ResourceState;
@@ -75,11 +78,7 @@ impl PropertyChange<'_> {
         // DynamoDB table.
         let mut because: Vec<String> =
             schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
-        if let Some(find_cause) = facts(&schema.type_name).update.replaced_because
-            && let Some(cause) = find_cause(before, desired)
-        {
-            because.push(cause.to_owned());
-        }
+        because.extend(replacing_property(&schema.type_name, before, desired).map(str::to_owned));
 
         // Cloud Control can create and delete some types, but not update them. Any change replaces such a resource.
         let lacks_update_handler = schema.provisionable() && !schema.mutable();
@@ -190,7 +189,9 @@ pub fn check_identity(
     desired: &Value,
     because: &[String],
 ) -> Result<()> {
-    let fixed_properties = colliding_properties(schema, state.properties(), desired);
+    let mut before = Cow::Borrowed(state.properties());
+    copy_equivalent_spelling(state, &mut before, || desired.clone());
+    let fixed_properties = colliding_properties(schema, &before, desired);
     if fixed_properties.is_empty() {
         return Ok(());
     }
@@ -205,7 +206,7 @@ pub fn check_identity(
         ),
     )
     .hint(format!(
-        "change {} as well, or take it out of the template so that cdkd names the resource",
+        "change {} as well, or take it out of the template so that cdkd names the resource; the replacement has none of its data",
         fixed_properties.join(" or ")
     ))
     .detail("type", &schema.type_name)

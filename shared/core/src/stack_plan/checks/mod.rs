@@ -5,4 +5,5 @@
 
 pub(super) mod default_rules;
 pub mod diagnostics;
+pub(crate) mod secret_names;
 pub(super) mod validation;

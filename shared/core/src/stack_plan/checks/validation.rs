@@ -275,7 +275,7 @@ pub(crate) fn check_single_resource_stack(
              keeps this resource in a CloudFormation stack of its own. `cfn-signal` and `cfn-init` on \
              the instances would use another stack name, so they would not reach that stack"
         );
-        let hint = "replace the resource: give it another logical id, and another name if it has one";
+        let hint = "replace the resource by an empty one: give it another logical id, and another name if it has one";
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
     }
 

@@ -113,7 +113,7 @@ pub fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     changed_exports.map(|export| {
         format!(
             "a new value of `{}` does not reach the other region, because CDK never updates a \
-             cross-region export; give the exported construct another id to get a new export",
+             cross-region export; give the exported construct another id to get a new export, which replaces its resource by an empty one",
             export.name
         )
     })

@@ -10,7 +10,7 @@ use crate::state::field::convert;
 
 /// The newest record version of the npm tool in which resource states, outputs, exports and imports are
 /// known to mean what they mean in [`CURRENT_VERSION`]. `docs/reference/cdkd-cli.md` lists what each version adds.
-const NEWEST_KNOWN_VERSION: u64 = 16;
+const NEWEST_KNOWN_VERSION: u64 = 19;
 
 impl Record {
     /// Reads a record.
@@ -137,12 +137,13 @@ fn too_new_error(key: &RecordKey, version: u64, newest_version: u64) -> Error {
     // Only the npm tool writes the versions after `CURRENT_VERSION`, up to `NEWEST_KNOWN_VERSION`.
     let hint = if version > NEWEST_KNOWN_VERSION {
         format!(
-            "a newer tool has deployed this stack; upgrade cdkd with {}, and try again",
+            "a newer release of the npm package `@cdkd/cli` (a different tool from `cdkdctl`) has deployed this stack; \
+             {} helps only if a newer cdkd knows that version, so install cdkd with another `StatePrefix` otherwise",
             NextCommand::upgrade()
         )
     } else {
         format!(
-            "the npm package `cdkd` (a different tool from `cdkdctl`) has deployed this stack; \
+            "the npm package `@cdkd/cli` (a different tool from `cdkdctl`) has deployed this stack; \
              to manage it with `cdkdctl` instead, adopt it with {}",
             NextCommand::adopt([key])
         )

@@ -97,14 +97,14 @@ fn every_version_up_to_nine_is_kept_whole_and_raised_to_nine() {
 #[test]
 fn records_of_other_stacks_are_read_up_to_the_newest_known_version() {
     let of = |version: u64| FIXTURES[9].replace("\"version\": 10", &format!("\"version\": {version}"));
-    for version in 10..=16 {
+    for version in 10..=19 {
         let record = Record::parse_read_only(of(version).as_bytes(), &key()).unwrap();
         assert_eq!((record.owned_names(), record.len()), (vec!["JobsArn".to_owned()], 2));
         assert!(Record::parse(of(version).as_bytes(), &key()).is_err());
     }
-    let error = Record::parse_read_only(of(17).as_bytes(), &key()).unwrap_err();
+    let error = Record::parse_read_only(of(20).as_bytes(), &key()).unwrap_err();
     assert_eq!(error.code(), Code::UnsupportedStateVersion);
-    assert!(error.message().contains("version 17") && error.message().contains("up to 16"), "{error}");
+    assert!(error.message().contains("version 20") && error.message().contains("up to 19"), "{error}");
 }
 
 #[test]

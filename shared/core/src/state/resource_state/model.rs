@@ -66,10 +66,15 @@ impl ResourceState {
         first_part_of_id.starts_with("arn:").then_some(first_part_of_id)
     }
 
+    /// Returns the property with the optional name of the resource's type, such as `BucketName`.
+    pub(crate) fn name_property(&self) -> Option<String> {
+        Some(schema::lookup(self.type_name())?.name.as_ref()?.property.clone())
+    }
+
     /// Returns the generated name of a resource, such as the attribute `BucketName` of a bucket whose template sets no
     /// name. Returns `None` if the template sets the name.
     pub fn generated_name(&self) -> Option<String> {
-        let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
+        let property = self.name_property()?;
         let is_named_by_template = !self.properties()[&property].is_null();
         if is_named_by_template {
             return None;
@@ -83,7 +88,7 @@ impl ResourceState {
             return Some(FormerName::Generated { type_name: self.type_name().clone(), name });
         }
 
-        let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
+        let property = self.name_property()?;
         let id = self.id();
         let is_id_the_given_name = self.properties()[&property] == id.as_str();
         is_id_the_given_name.then(|| FormerName::Given(id.to_string()))

@@ -24,6 +24,7 @@ pub mod unbundled;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cdkd_client::{Error, Result};
@@ -135,6 +136,13 @@ impl Synthesis<'_> {
             self.bundle_the_rest(bundled_paths, request)?;
             self.validate(request)?;
         }
+
+        let mut printed_warnings = Vec::new();
+        if self.runner.has_cli_synthesized.load(Ordering::Relaxed) {
+            let selection = AssemblyReader::read(request.clone(), |path| self.runner.app.file(path));
+            printed_warnings = selection.map_or_default(|selection| selection.warnings);
+        }
+        self.terminal.set_warnings_of_cdk(printed_warnings);
         Ok(self.asset_manifests(request))
     }
 

@@ -42,7 +42,7 @@ pub struct Recording {
 impl Recording {
     pub fn is_for(&self, client: &Client, config: &Config) -> bool {
         self.account == client.account
-            && self.region == config.region.as_deref().unwrap_or(client.region.as_str())
+            && self.region == config.region.as_deref().unwrap_or(client.default_region.as_str())
     }
 }
 

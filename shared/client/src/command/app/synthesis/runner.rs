@@ -4,6 +4,7 @@
 //! `docs/contributing/decisions/startup.md#the-environment-of-the-cdk-cli-is-recorded` has the reasons.
 
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
 use cdkd_client::{Client, Result};
@@ -25,6 +26,8 @@ pub struct Runner<'a> {
     /// Returns the signed-in client, and waits if the sign-in is still in progress. Without a client, no recording is used, because its
     /// account cannot be checked.
     pub client: &'a dyn Fn() -> Option<Client>,
+    /// Set when `cdk synth` itself has run, and so has printed the annotations of the app.
+    pub has_cli_synthesized: &'a AtomicBool,
 }
 
 impl Runner<'_> {
@@ -55,7 +58,7 @@ impl Runner<'_> {
         };
 
         let cli_process = cli_command.build(app, Some(recorder.app_command.as_str()), config)?;
-        let outcome = relay::run(cli_process, cli_command.relayed(), Route::for_command(config));
+        let outcome = self.relay_cli(cli_process, cli_command);
         if let Some(app_variables) = recorder.finish()
             && outcome.is_ok()
         {
@@ -65,7 +68,11 @@ impl Runner<'_> {
     }
 
     fn run_cli(&self, cli_command: &CliCommand) -> Result<()> {
-        let cli_process = cli_command.build(self.app, None, self.config)?;
+        self.relay_cli(cli_command.build(self.app, None, self.config)?, cli_command)
+    }
+
+    fn relay_cli(&self, cli_process: Command, cli_command: &CliCommand) -> Result<()> {
+        self.has_cli_synthesized.fetch_or(matches!(cli_command, CliCommand::Synth(_)), Ordering::Relaxed);
         relay::run(cli_process, cli_command.relayed(), Route::for_command(self.config))
     }
 

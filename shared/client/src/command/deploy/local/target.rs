@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
+use std::sync::atomic::AtomicBool;
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
@@ -113,7 +114,8 @@ impl<'t> Target<'t> {
             // A context lookup would call AWS, which the command does only with `--from-state`.
             let arguments = if local.from_state { Vec::new() } else { vec!["--no-lookups".to_owned()] };
             // The command has not signed in, so the runner has no client, and always starts the CDK CLI.
-            Runner { app: &app, config, client: &|| None }.run(&CliCommand::Synth(arguments))?;
+            Runner { app: &app, config, client: &|| None, has_cli_synthesized: &AtomicBool::default() }
+                .run(&CliCommand::Synth(arguments))?;
         }
 
         let resource = resource::find(&app.all_stacks()?, &|path| app.file(path), types, name)?;

@@ -95,7 +95,7 @@ pub fn selection_request(input: &StartDeploy, client: &Client) -> Result<assembl
         exclusively: input.options.exclusively,
         region: match &input.region {
             Some(region) => region.parse()?,
-            None => client.region.clone(),
+            None => client.default_region.clone(),
         },
         account: client.account.parse()?,
         parameters: StackValues::read("parameters", &input.parameters)?,

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Instant;
 
@@ -62,7 +63,12 @@ impl StackSelection {
             signed_in.get_or_init(|| client);
         }
         let synthesis = Synthesis {
-            runner: Runner { app: &app, config, client: &|| signed_in.wait().clone().ok() },
+            runner: Runner {
+                app: &app,
+                config,
+                client: &|| signed_in.wait().clone().ok(),
+                has_cli_synthesized: &AtomicBool::default(),
+            },
             all: self.all,
             exclusively: self.exclusively,
             standby,
@@ -88,7 +94,7 @@ impl StackSelection {
             (input.commit, input.git) = checkout.unzip();
         }
         input.stacks = self.stacks(&app, zip.as_deref(), &client, terminal)?;
-        input.region.clone_from(&config.region);
+        input.region = client.region_for_input(config.region.as_deref());
         input.options.exclusively = self.exclusively;
 
         let began = Instant::now();

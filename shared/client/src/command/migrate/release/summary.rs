@@ -81,13 +81,6 @@ impl<'p> Summary<'p> {
             "cdkd cannot read the live settings of these resources, so the import may undo changes that were made by hand",
             effects.unread.iter().map(|logical_id| format!("? {logical_id}")).collect(),
         );
-        if plan.imported.iter().any(|resource| import_may_write(&resource.type_name.as_str().into())) {
-            lines.push(
-                "  The import may reset settings that were made by hand and that the app leaves out. To \
-                 keep such settings, add them to the app and deploy first."
-                    .to_owned(),
-            );
-        }
         lines.join("\n")
     }
 
@@ -137,6 +130,15 @@ impl<'p> Summary<'p> {
         }
         lines
     }
+}
+
+/// Returns the warning that holds for all stacks whose import may write properties.
+pub fn general_warning(plans: &[HandBack]) -> Option<&'static str> {
+    let mut imported = plans.iter().flat_map(|plan| &plan.imported);
+    imported.any(|resource| import_may_write(&resource.type_name.as_str().into())).then_some(
+        "The import may reset settings that were made by hand and that the app leaves out. To keep such settings, add \
+         them to the app and deploy first.",
+    )
 }
 
 /// Returns the confirmation question, which names everything that may be lost.

@@ -101,7 +101,7 @@ impl Ended {
             None => sentences.to_vec(),
         };
         let notices = &for_screen(remarks.notices);
-        let warnings = &for_screen(remarks.warnings);
+        let warnings = &for_screen(&terminal.unseen_warnings(remarks.warnings));
         report_in(self.stack_plans(), Remarks { notices, warnings, ..remarks }, terminal.width())
     }
 

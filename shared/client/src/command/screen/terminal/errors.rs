@@ -5,8 +5,10 @@ use std::sync::atomic::Ordering;
 use cdkd_client::Error;
 use cdkd_core::error::Cause;
 use cdkd_core::{Code, NextCommand};
+use serde_json::Value;
 
 use super::{Color, Terminal, print_to_standard_error};
+use crate::screen::show;
 use crate::screen::typed_command::complete_hint;
 
 impl Terminal {
@@ -26,6 +28,7 @@ impl Terminal {
     fn format_error(&self, error: &Error) -> String {
         let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
         lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
+        lines.extend(further_errors(error.details.get("errors")));
         let code = Code::ALL.iter().find(|code| code.name() == error.code);
         let hint = error.hint.as_deref().or_else(|| code?.default_hint());
         lines.extend(hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
@@ -34,6 +37,7 @@ impl Terminal {
             if let Some(why) = rollback_error["message"].as_str() {
                 lines.push(format!("The rollback failed too: {why}"));
             }
+            lines.extend(further_errors(rollback_error["details"].get("errors")));
             if let Some(hint) = rollback_error["hint"].as_str() {
                 lines.push(format!("{}: {hint}", self.paint(Color::Yellow, "hint")));
             }
@@ -59,6 +63,13 @@ impl Terminal {
             .collect::<Vec<_>>()
             .join("\n")
     }
+}
+
+/// The message of a combined error has only the first of its `errors`. Returns a line for each of the others.
+fn further_errors(errors: Option<&Value>) -> impl Iterator<Item = String> {
+    let messages =
+        errors.into_iter().flat_map(show::items).skip(1).filter_map(|error| error["message"].as_str());
+    messages.map(|message| format!("  and: {message}"))
 }
 
 #[cfg(test)]

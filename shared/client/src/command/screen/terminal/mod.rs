@@ -64,6 +64,8 @@ pub struct Terminal {
     run_is_tentative: bool,
     /// Whether an error has pointed to `cdkdctl explain`. All copies of a terminal share this.
     has_pointed_to_explain: Arc<AtomicBool>,
+    /// The warnings of the app that the CDK CLI has printed. All copies of a terminal share them.
+    warnings_of_cdk: Arc<Mutex<Vec<String>>>,
     account_flags: AccountFlags,
 }
 
@@ -93,8 +95,19 @@ impl Terminal {
             result_style: OutputStyle::detect(&Term::stdout(), config.no_color),
             run_is_tentative: false,
             has_pointed_to_explain: Arc::default(),
+            warnings_of_cdk: Arc::default(),
             account_flags: AccountFlags::new(config),
         }
+    }
+
+    pub fn set_warnings_of_cdk(&self, warnings: Vec<String>) {
+        *self.warnings_of_cdk.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
+    }
+
+    /// Returns the warnings of a run, without those that the CDK CLI has printed above.
+    pub fn unseen_warnings(&self, warnings: &[String]) -> Vec<String> {
+        let seen = self.warnings_of_cdk.lock().unwrap_or_else(PoisonError::into_inner);
+        warnings.iter().filter(|warning| !seen.contains(warning)).cloned().collect()
     }
 
     /// Returns a terminal for one of several concurrent runs. It prefixes each line with the account, and has no live display.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::upgrade::{keep_custom_asset_storage, warn_of_stacks_left_behind};
 use super::{refuse_during_runs, show_step};
-use crate::account::connect;
+use crate::account::connect_to_own_region;
 use crate::assignment;
 use crate::config::Config;
 use crate::screen::print;
@@ -60,7 +60,7 @@ impl Install {
         let Some(package) = self.open_package(config, terminal)? else { return Ok(()) };
         package.check_parameters(parameters.keys())?;
 
-        let client = connect(config, terminal).await?;
+        let client = connect_to_own_region(config, terminal).await?;
         let lookup = client.installation().await;
         // An interrupted `install` or `uninstall` may have left a fragment: a stack that CloudFormation cannot update,
         // such as one in `ROLLBACK_COMPLETE`. `install_with` deletes a fragment and creates the stack anew, so that

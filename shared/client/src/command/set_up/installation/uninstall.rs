@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::{refuse_during_runs, show_step};
-use crate::account::connect;
+use crate::account::connect_to_own_region;
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
@@ -29,7 +29,7 @@ pub struct Uninstall {
 
 impl Uninstall {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
-        let client = connect(config, terminal).await?;
+        let client = connect_to_own_region(config, terminal).await?;
         if config.print {
             self.print_commands(&client, config, terminal);
             return Ok(());

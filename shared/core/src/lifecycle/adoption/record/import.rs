@@ -10,7 +10,7 @@ use crate::lifecycle::engine::Engine;
 use crate::lifecycle::target::Target;
 use crate::name::PhysicalId;
 use crate::resource_types::OnDemand;
-use crate::resource_types::facts;
+use crate::resource_types::replacing_property;
 use crate::stack_plan::identity::physical_resources;
 use crate::stack_plan::live::compare::deployed;
 use crate::stack_plan::live::imported::{unconfirmed_properties, with_found_values};
@@ -43,8 +43,7 @@ impl Engine<'_> {
         }
 
         // For example, an imported DynamoDB table with another primary key would be replaced.
-        if let Some(find_replacing_property) = facts(target.type_name()).update.replaced_because
-            && let Some(replacing_property) = find_replacing_property(model, &template_properties)
+        if let Some(replacing_property) = replacing_property(target.type_name(), model, &template_properties)
             && differing_properties.iter().any(|name| name == replacing_property)
         {
             return Err(would_be_replaced(address, state.id(), replacing_property));

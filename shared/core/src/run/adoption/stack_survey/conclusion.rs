@@ -127,5 +127,5 @@ fn no_room_for_probes(key: &RecordKey) -> Error {
          temporary resource, to read the attributes of custom resources"
     );
     Error::new(Code::CannotAdopt, message)
-        .hint("remove one resource, and adopt the stack again; `cdk deploy --no-version-reporting` removes `CDKMetadata`")
+        .hint("remove one resource that may be deleted, and adopt the stack again; `cdk deploy --no-version-reporting` removes `CDKMetadata`")
 }

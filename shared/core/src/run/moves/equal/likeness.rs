@@ -43,7 +43,7 @@ pub(super) fn likeness(removed: RemovedResource<'_>, newcomer: &Newcomer) -> Opt
     let type_name = state.type_name();
     let mut before = Cow::Borrowed(state.properties());
     // Another spelling of an identifying property, with the same meaning, must not count as a difference.
-    stack_plan::copy_equivalent_spelling(type_name, &mut before, || newcomer.desired.clone());
+    stack_plan::copy_equivalent_spelling(state, &mut before, || newcomer.desired.clone());
     let before = before.as_ref();
     let schema = provider::schema_of(type_name).ok()?;
     let change = PropertyChange {

@@ -20,7 +20,7 @@ use crate::references::imports::RecordedReads;
 use crate::revision::{Revision, required_resources};
 use crate::run::stack::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
-use crate::state::{CfnImport, Import, OutputRead};
+use crate::state::{CURRENT_VERSION, CfnImport, Import, OutputRead};
 use crate::state::{Provenance, Record};
 
 /// Maps each stack to the stacks whose values it uses, according to its record. A nested stack is treated as its
@@ -180,6 +180,41 @@ impl UnplannedStack {
         recorded_reads
             .flat_map(|reads| reads.imports)
             .any(|import| !imports_in_templates.contains_key(import.export()))
+    }
+
+    /// Whether a value that the stack has read before may differ from the planned one. What it reads for the first time
+    /// does not count, because none of its resources has an earlier value.
+    pub(crate) fn may_hold_old_values(&self, planned: &Planned) -> bool {
+        let imports = &planned.plan.imports;
+        self.records().any(|(path, record)| {
+            let (Ok(recorded), Some(part)) = (RecordedReads::from_record(record), planned.parts.get(path))
+            else {
+                return true;
+            };
+            if record.version() < CURRENT_VERSION || !recorded.cfn_output_reads.is_empty() {
+                return true;
+            }
+
+            let is_output_outdated = |read: &OutputRead| {
+                let id = read.id();
+                let may_change = imports.may_change.keys().any(|(source, output)| {
+                    source.stack.as_str() == read.source_stack && *output == read.output_name
+                });
+                let planned_values = part.reads.read_values.get(&id);
+                may_change || planned_values.is_none() || planned_values != recorded.read_values.get(&id)
+            };
+            let is_import_outdated = |name: &ExportName| {
+                let mut planned_imports = part.reads.imports.iter().filter(|import| import.export() == name);
+                imports.later_exports.contains_key(name)
+                    || planned_imports.any(|import| !is_import_current(import, &recorded, &part.reads))
+            };
+            let mut imported = recorded
+                .imports
+                .iter()
+                .map(Import::export)
+                .chain(recorded.cfn_imports.iter().map(CfnImport::export));
+            recorded.output_reads.iter().any(is_output_outdated) || imported.any(is_import_outdated)
+        })
     }
 
     /// Whether the stack already uses the values with which it is planned. Each planned import and output read must be

@@ -5,8 +5,7 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value, json};
 
-use crate::name::ResourceType;
-use crate::resource_types::{facts, fixed_defaults};
+use crate::resource_types::{create_time_defaults, facts, fixed_defaults};
 use crate::state::ResourceState;
 use crate::value::Node;
 use crate::{json, schema};
@@ -17,7 +16,7 @@ use crate::{json, schema};
 /// that were changed by hand, that a failed update may have changed, or whose stored text now stands for another secret.
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
     let mut before = with_converted_create_only_values(state);
-    copy_equivalent_spelling(state.type_name(), &mut before, || desired.preview());
+    copy_equivalent_spelling(state, &mut before, || desired.preview());
 
     // The record and the template can have the same text for different values in two cases:
     // - The recorded text only looks like a dynamic reference, and the template now has a real one. The record then has
@@ -73,29 +72,48 @@ fn force_sending_of_attempted_values(state: &ResourceState, before: &mut Map<Str
     }
 }
 
-/// Copies the template's spelling of an identifying property into `before`, if both spellings mean the same. For
-/// example, AWS treats the DNS names `example.com` and `Example.com.` alike. Otherwise the difference would cause a
-/// replacement, which would collide with the existing resource.
+/// Copies the template's spelling of a create-only property into `before`, if both spellings mean the same. Otherwise the
+/// difference would cause a replacement. For example:
+///
+/// - AWS treats the DNS names `example.com` and `Example.com.` alike.
+/// - A template spells out the default class of a log group.
+/// - A template sets the name that was generated for the resource.
 pub(crate) fn copy_equivalent_spelling(
-    type_name: &ResourceType,
+    state: &ResourceState,
     before: &mut Cow<'_, Value>,
     desired: impl FnOnce() -> Value,
 ) {
-    let Some(spelling) = facts(type_name).identity.spelling else { return };
-    let name = spelling.property;
-    let desired = desired();
-
-    let old_normalized = (spelling.normalized)(before[name].as_str().unwrap_or_default());
-    let new_normalized = (spelling.normalized)(desired[name].as_str().unwrap_or_default());
-    let differs_only_in_spelling = old_normalized == new_normalized && before[name] != desired[name];
-    if !differs_only_in_spelling {
+    let type_name = state.type_name();
+    let spelling = facts(type_name).identity.spelling;
+    let mut implied: Vec<(String, String)> =
+        create_time_defaults(type_name).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    implied.extend(state.name_property().zip(state.generated_name()));
+    if spelling.is_none() && implied.is_empty() {
         return;
     }
+    let desired = desired();
 
-    let Some(properties) = before.to_mut().as_object_mut() else { return };
-    properties.shift_remove(name);
-    if let Some(value) = desired.get(name) {
-        properties.insert(name.to_owned(), value.clone());
+    let mut equivalent: Vec<&str> = Vec::new();
+    for (name, value) in &implied {
+        if [&before[name], &desired[name]].iter().all(|side| side.is_null() || *side == value) {
+            equivalent.push(name);
+        }
+    }
+    if let Some(spelling) = spelling {
+        let normalized =
+            |side: &Value| (spelling.normalized)(side[spelling.property].as_str().unwrap_or_default());
+        if normalized(before) == normalized(&desired) {
+            equivalent.push(spelling.property);
+        }
+    }
+
+    equivalent.retain(|name| before[name] != desired[name]);
+    for name in equivalent {
+        let Some(properties) = before.to_mut().as_object_mut() else { return };
+        properties.shift_remove(name);
+        if let Some(value) = desired.get(name) {
+            properties.insert(name.to_owned(), value.clone());
+        }
     }
 }
 

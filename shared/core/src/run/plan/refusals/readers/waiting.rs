@@ -19,15 +19,10 @@ impl Deployment {
             return false;
         }
 
-        let imports = &self.planned.plan.imports;
-        let has_unknown_values = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
-        let mut reads = imports.outputs.keys();
-        let reads_changing_output =
-            reads.any(|read| imports.may_change.contains_key(&(read.source.clone(), read.output.clone())));
-        // The record has another value than the plan, or a reference that the templates no longer have.
-        let uses_old_values =
-            !self.stack.holds_current_values(&self.planned) || self.stack.has_left_over_reads();
-        has_unknown_values || reads_changing_output || uses_old_values
+        // The records do not list what an adopted stack has read in CloudFormation.
+        self.stack.adopted.is_some()
+            || self.stack.has_left_over_reads()
+            || self.stack.may_hold_old_values(&self.planned)
     }
 
     /// Whether this stack may need one of the resources that a stack on which it depends deletes.
