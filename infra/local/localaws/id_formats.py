@@ -49,7 +49,7 @@ def _correct_mappings_and_mount_targets() -> None:
 
 
 def _correct_names_of_secrets() -> None:
-    """CloudFormation names a secret ``LOGICAL_ID-RANDOM``, and CDK relies on that. ministack puts the stack before it."""
+    """CloudFormation names a secret ``LOGICAL_ID-RANDOM``, which CDK relies on. ministack puts the stack first."""
     from ministack.services.cloudformation import provisioners
 
     handlers = provisioners._RESOURCE_HANDLERS["AWS::SecretsManager::Secret"]
