@@ -119,7 +119,7 @@ fn your_app_deploys_as_it_is_with_stages_in_two_accounts_and_its_lookups() {
     let shell = Shell::new("stages");
     shell.run("cp -R xtask/tests/stages app");
     shell.run("npm install --prefix app");
-    shell.run("cargo xtask local cdkdctl deploy app");
+    shell.run("cargo xtask local cdkdctl deploy app 'Dev/*' 'Prod/*'");
 
     let dev = shell.invoke("api");
     assert_eq!([&dev[0], &dev[1]], ["Dev", "arn:aws:lambda:eu-west-1:111122223333:function:api"]);
@@ -134,7 +134,7 @@ fn your_app_deploys_as_it_is_with_stages_in_two_accounts_and_its_lookups() {
     // The availability zones of `Prod` were looked up in the emulator, so they must not be saved for the real account.
     shell.run("cmp xtask/tests/stages/cdk.context.json app/cdk.context.json");
 
-    let again = shell.run("cargo xtask local cdkdctl deploy app/cdk.out");
+    let again = shell.run("cargo xtask local cdkdctl deploy app/cdk.out 'Dev/*' 'Prod/*'");
     assert_eq!(again.matches(": unchanged").count(), 2, "{again}");
 
     shell.run("cargo xtask local cdkdctl destroy app 'Dev/*' --yes");
