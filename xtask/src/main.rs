@@ -78,6 +78,8 @@ enum Command {
     StateMachines,
     /// Updates the table of resource types from the public resource schemas
     Schemas,
+    /// Updates the tables of removals and updates from measurements in a real account
+    Measurements(generators::measurements::Arguments),
     /// Measures time, memory and requests, and compares them with bounds
     Bench(bench::Arguments),
     /// Checks that mutated assemblies, templates, tokens and records are either accepted or refused properly
@@ -102,6 +104,7 @@ fn main() -> ExitCode {
         Command::Picture => generators::picture::run(),
         Command::StateMachines => generators::state_machines::run(),
         Command::Schemas => generators::schemas::run(),
+        Command::Measurements(arguments) => generators::measurements::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Fuzz(arguments) => fuzz::run(&arguments),
         Command::Explore(arguments) => explore::run(&arguments),

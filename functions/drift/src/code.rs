@@ -3,7 +3,7 @@
 
 use cdkd_aws::providers::function_code::{AssetHash, FunctionCode};
 use cdkd_core::drift::code::{CODE, CodeComparison, CodeHash, CodeSource, LiveCode, code_difference};
-use cdkd_core::stack_plan::changes::snapshots::follows_code;
+use cdkd_core::stack_plan::changes::snapshots::{follows_code, has_original_digests};
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::ResourceState;
 use cdkd_core::{Code, Result};
@@ -42,8 +42,8 @@ impl StackReading<'_> {
             // The report already says why the function's own code was not compared.
             return None;
         }
-        let may_be_pinned_to_earlier_code =
-            !follows_code(&version.address, self.record.view(&version.address)?);
+        let state = self.record.view(&version.address)?;
+        let may_be_pinned_to_earlier_code = !follows_code(&version.address, state);
         if may_be_pinned_to_earlier_code {
             return None;
         }
@@ -55,6 +55,13 @@ impl StackReading<'_> {
         let mut version_findings = Findings::default();
         match self.compare_with_source(version, deployed_source, deployed_hash).await {
             Ok(CodeComparison::Same(_)) => {}
+            // The archives of CDK and of cdkd differ for the same files.
+            Ok(CodeComparison::Differs)
+                if matches!(deployed_source, CodeSource::Asset { .. }) && !has_original_digests(state) =>
+            {
+                let reason = "cdkd has not published this version, and does not know its archive";
+                version_findings.add_not_compared(version, CODE, reason);
+            }
             // The version was published while its function had code that was patched by hand.
             Ok(CodeComparison::Differs) => version_findings.has_frozen_patch = true,
             Ok(CodeComparison::Unknown(reason)) => version_findings.add_not_compared(version, CODE, reason),

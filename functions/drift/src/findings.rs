@@ -31,6 +31,8 @@ pub(crate) struct Findings {
     pub outdated: Vec<OutdatedText>,
     /// The outdated texts that only a replacement could update, which might lose data.
     pub undeliverable: Vec<OutdatedText>,
+    /// The values that AWS keeps although the template no longer sets them.
+    pub kept: Vec<Difference>,
     pub not_compared: Vec<NotCompared>,
     /// The hash of a function's code, if the code is unchanged. It is stored in the observations, so that the next
     /// check need not download the code.
@@ -83,6 +85,7 @@ impl Findings {
         }
         changed.differences.deployed.extend(self.frozen_settings.iter().cloned());
         changed.undeliverable = self.undeliverable.iter().map(OutdatedText::difference).collect();
+        changed.kept.clone_from(&self.kept);
         (changed != unchanged(resource)).then_some(changed)
     }
 }
@@ -107,5 +110,6 @@ fn unchanged(resource: &Resource) -> ChangedResource {
         deleted: false,
         differences: Differences::default(),
         undeliverable: Vec::new(),
+        kept: Vec::new(),
     }
 }

@@ -14,6 +14,7 @@ use cdkd_core::drift::aliases::treat_manual_moves_as_drift;
 use cdkd_core::drift::not_compared::NotCompared;
 use cdkd_core::drift::observations::DriftBaseline;
 use cdkd_core::drift::secrets::{StackSecrets, secrets_of};
+use cdkd_core::stack_plan::changes::kept_values::kept_in_model;
 use cdkd_core::stack_plan::changes::snapshots::published_function;
 use cdkd_core::stack_plan::live::compare::{Differences, compare};
 use cdkd_core::stack_plan::live::owners::{
@@ -202,6 +203,7 @@ impl<'r> StackReading<'r> {
         // The model keeps its plaintexts until `compare_secrets` has compared them, and is masked afterwards.
         let mut findings = Findings { model, differences, ..Findings::default() };
         if let Some(state) = state {
+            findings.kept = kept_in_model(state, &findings.model);
             self.compare_secrets(resource, state, &mut findings).await;
             self.compare_code(resource, state, &mut findings).await;
         }

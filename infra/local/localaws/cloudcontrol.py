@@ -23,7 +23,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import admin, durations, echoes, iam, jsonpatch, live, recent, resource_types, schemas
+from . import admin, durations, echoes, iam, jsonpatch, live, recent, removals, resource_types, schemas
 from .provisioners import Refused
 from .schemas import Schema
 
@@ -485,7 +485,9 @@ def update(data: dict[str, Any]) -> dict[str, Any]:
         elif schema.type_name == "AWS::Lambda::Function":
             old["Code"] = {}  # The code is write-only, so a handler cannot know that it is the same.
         resource_types.keep_hidden_values(schema, old, desired)
-        echoes.check_update(schema.type_name, old, desired)
+        echoes.check_update(schema.type_name, desired)
+        removals.add_defaults(schema.type_name, old)
+        removals.check_update(schema.type_name, old, desired)
         resource_types.refuse_index_changes(schema.type_name, old, desired)
         attributes = _update_with_provisioner(schema, record, old, desired)
         record = {**record, "DesiredState": desired, "Attributes": {**record["Attributes"], **attributes}}

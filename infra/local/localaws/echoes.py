@@ -1,4 +1,4 @@
-"""Values that Cloud Control returns with a read and refuses in an update, and values that an update keeps.
+"""Values that Cloud Control returns with a read and refuses in an update.
 
 Sources: `src/revert` of go-to-k/cdk-real-drift and `src/provisioning/cc-read-back-*.ts` of go-to-k/cdkd, which have
 met each of them in a real account.
@@ -12,13 +12,6 @@ from .provisioners import Refused
 
 Model = dict[str, Any]
 
-#: Properties that keep their value if an update lacks them. AWS has about a hundred.
-_KEPT = {
-    "AWS::ECR::Repository": ("ImageTagMutability",),
-    "AWS::Kinesis::Stream": ("RetentionPeriodHours",),
-    # Source: issue 5004 of go-to-k/cdkd.
-    "AWS::SecretsManager::Secret": ("KmsKeyId",),
-}
 _RUNTIME_FEATURES = ("EKS_RUNTIME_MONITORING", "RUNTIME_MONITORING")
 
 
@@ -82,11 +75,8 @@ def _refusal(type_name: str, model: Model) -> str | None:
     return None
 
 
-def check_update(type_name: str, old: Model, desired: Model) -> None:
-    """Refuses an update that repeats such a value, and gives it the values that stay."""
+def check_update(type_name: str, desired: Model) -> None:
+    """Refuses an update that repeats such a value."""
     refusal = _refusal(type_name, desired)
     if refusal is not None:
         raise Refused("InvalidRequest", refusal)
-    for name in _KEPT.get(type_name, ()):
-        if name in old:
-            desired.setdefault(name, old[name])

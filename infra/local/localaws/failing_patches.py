@@ -38,8 +38,10 @@ def install() -> None:
 
     def failing_update(schema: Schema, record: dict[str, Any], old: Properties, desired: Properties) -> dict[str, Any]:
         type_name = schema.type_name
-        if _is_refused(type_name, desired) or type_name in admin.settings.unpatchable_types.split():
+        if _is_refused(type_name, desired):
             raise Refused("InvalidRequest", "The service refuses the model that was read.")
+        if type_name in admin.settings.unpatchable_types.split():
+            raise Refused("InvalidRequest", "Model validation failed (#: extraneous key [ReadBack] is not permitted)")
 
         ignored = _IGNORED.get(type_name, "")
         if ignored in old:

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable
 from typing import Any
 
-from . import admin, echoes, schemas
+from . import admin, echoes, removals, schemas
 from .iam import new_role_in
 from .live import Model, find_subscription
 from .provisioners import Refused
@@ -107,6 +107,7 @@ def visible_model(schema: Schema, model: Model) -> Model:
             parent.setdefault(path[-1], copy.deepcopy(value))
     if admin.settings.added_values:
         echoes.add(schema.type_name, visible)
+        removals.add_defaults(schema.type_name, visible)
     if schema.type_name == "AWS::Lambda::Function" and admin.settings.lambda_code_in_updates:
         # The schema requires `Code`. So an update fails that does not add it again, although the code stays the same
         # (pulumi-aws-native issue 277, terraform-provider-awscc issue 1613).

@@ -4,6 +4,7 @@
 
 #[cfg(test)]
 mod deploy_picture;
+pub(super) mod measurements;
 pub(super) mod picture;
 #[cfg(test)]
 mod reference;

@@ -158,7 +158,7 @@ fn cfn_lint_version(packages: &Path) -> Result<String, String> {
         .ok_or_else(|| "cfn-lint's version is not known".to_owned())
 }
 
-fn read_json(path: &Path) -> Result<Value, String> {
+pub(super) fn read_json(path: &Path) -> Result<Value, String> {
     let text = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     serde_json::from_slice(&text).map_err(|error| format!("{}: {error}", path.display()))
 }

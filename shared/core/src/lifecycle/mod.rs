@@ -8,7 +8,8 @@
 //! | topic | here | related modules |
 //! |---|---|---|
 //! | replacing a resource after AWS has refused its update | `apply` | `stack_plan::changes::replacement` |
-//! | rolling back, also properties that the old template does not set | `rollback`, `found_values` | `stack_plan::rollback` |
+//! | rolling back | `rollback` | `stack_plan::rollback` |
+//! | properties that a template no longer sets | `kept_values` | `stack_plan::changes::kept_values` |
 //! | calls of a run that has died | `open_calls` | `protocol::journal`, `protocol::call` |
 //! | cancelling, and updates that AWS goes on with | `give_up`, `ongoing` | `run::cancellation`, `direct_calls::rds_changes` |
 //! | direct calls that the role may not make | `denials` | `provider::choice` |
@@ -31,6 +32,7 @@ mod denials;
 mod destroy;
 mod engine;
 mod host;
+mod kept_values;
 mod last_check;
 mod masked;
 mod phases;

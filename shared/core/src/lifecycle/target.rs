@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::rollback::found_values::forget_found_values;
 use crate::address::ResourceAddress;
 use crate::direct_calls::Operation;
 use crate::error::{Code, Error, Result};
@@ -210,11 +209,9 @@ impl<'a> Target<'a> {
             state.keep_unanswered_update(before);
         }
 
-        // `set_properties_from_placeholders` stores the desired properties, with notes on which parts of them are secrets. *Found values* are
-        // what AWS had for a property before a template set it. They are dropped for the properties that are no longer
-        // set.
+        // This stores the desired properties, with notes on which parts of them are secrets.
         state.set_properties_from_placeholders(&self.body_without_generated_name(before), &self.placeholders);
-        forget_found_values(&mut state, &self.desired);
+        self.forget_outdated_values(&mut state);
 
         if self.state_to_restore.is_none() {
             // `references_are_sent` says that the dynamic references come from the template, and not from a scrub,
@@ -236,7 +233,7 @@ impl<'a> Target<'a> {
             });
         }
 
-        // The residue is the properties that a rollback cannot remove from the resource in AWS.
+        // The residue is the write-only properties that a rollback cannot remove from the resource in AWS.
         state.change_cdkd_metadata(|metadata| metadata.residue.set(None));
         if let Some(restored) = self.state_to_restore {
             state.set_rank(restored.rank());

@@ -313,6 +313,8 @@ impl TimingFacts {
 /// Can a change be made in place, and what else does it affect?
 #[derive(Debug)]
 pub struct UpdateFacts {
+    /// Whether AWS adds statements for the delivery of logs to the `PolicyDocument`, which an update has to keep.
+    pub keeps_log_delivery: bool,
     /// Properties whose change needs a new resource, although the schema does not say so.
     pub also_create_only: &'static [&'static str],
     /// Takes the old and the new properties. Returns a property whose change certainly needs a replacement, although
@@ -338,6 +340,7 @@ pub struct UpdateFacts {
 
 impl UpdateFacts {
     pub(super) const ORDINARY: Self = Self {
+        keeps_log_delivery: false,
         also_create_only: &[],
         replaced_because: None,
         intermediate_state: None,

@@ -30,6 +30,7 @@ mod name;
 mod path;
 pub mod properties;
 mod reference;
+mod removals;
 mod resets;
 mod resource_schema;
 pub mod secret_identifier;
@@ -57,6 +58,7 @@ pub(crate) use reference::{
     minted_secrets, refers_by_property,
 };
 pub use reference::{attribute, identifier, identifier_of_reference, names_of_attributes, reference};
+pub use removals::{Removal, removal};
 pub use resets::Reset;
 pub use resets::reset;
 use resource_schema::{is_type, read_strings, resolve};

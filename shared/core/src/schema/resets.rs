@@ -13,6 +13,8 @@ const TABLE: &str = include_str!("resets.txt");
 pub enum Reset {
     /// It sets the value that a new resource would have.
     To(Value),
+    /// It sets the value that AWS had before a template set the property, if cdkd has read that.
+    ToEarlier,
     /// It leaves the value, and the plan warns of that.
     Never,
 }
@@ -26,7 +28,7 @@ fn lines() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     })
 }
 
-/// Returns how a property is reset, or `None` if it is enough to remove it. `desired` are the properties that stay.
+/// Returns how a property is reset, or `None` if an update only removes it. `desired` are the properties that stay.
 pub fn reset(type_name: &str, property: &str, desired: &Value) -> Option<Reset> {
     let (.., rest) = lines()
         .find(|&(listed_type, listed_property, _)| listed_type == type_name && listed_property == property)?;
@@ -36,6 +38,9 @@ pub fn reset(type_name: &str, property: &str, desired: &Value) -> Option<Reset> 
         return None;
     }
 
+    if value == "earlier" {
+        return Some(Reset::ToEarlier);
+    }
     // A line without a JSON value means that the property is never reset.
     Some(serde_json::from_str(value).map_or(Reset::Never, Reset::To))
 }

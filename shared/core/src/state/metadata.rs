@@ -75,11 +75,14 @@ pub(crate) struct OwnMetadata {
     /// The nonce of the run that has set `respelled`.
     pub respelled_by: Field<String>,
     /// By property, the value that AWS had before a template first set the property, so that a rollback can restore
-    /// that value. A value is left out if resetting the property restores it anyway. An API deployment uses the field
-    /// for another purpose. If it has taken over a stage from outside of the stack, `StageName` has the id of the
+    /// that value. A value is left out if resetting the property restores it anyway, and is `(not shown)` if it may be a
+    /// secret. An API deployment uses the field for another purpose. If it has taken over a stage from outside of the stack, `StageName` has the id of the
     /// deployment that the stage served before. The deployments that replace it keep that id as `"StageName":
     /// {"inherited": id}`.
     pub found_values: Field<Object>,
+    /// By property, the value that AWS keeps although the template no longer sets it, or `(not shown)` if it may be a
+    /// secret.
+    pub kept_values: Field<Object>,
     /// Set while the create has not ended.
     pub unfinished: Field<bool>,
     /// The token of the Cloud Control request for a resource that is usable, but on which AWS still works.
@@ -107,7 +110,7 @@ pub(crate) struct OwnMetadata {
     /// The token of the request that `givenUpAt` refers to. The next call for the resource waits for the end of that
     /// request.
     pub given_up_request: Field<String>,
-    /// The properties that a rolled-back run has set, and that no update can remove again. AWS keeps their values, and
+    /// The write-only properties that a rolled-back run has set, and that no update can remove again. AWS keeps their values, and
     /// the rollback reports them at its end.
     pub residue: List<String>,
     /// Set in a pending delete that a failed create or a rollback has left. It says whether cdkd is sure to have created the resource.

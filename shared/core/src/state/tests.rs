@@ -30,7 +30,7 @@ fn complete() -> Value {
         "generation": 0, "token": "t", "stack": "s", "idInStack": "I", "texts": {}, "answered": "a", "unfinished": true,
         "parts": [{"key": "k", "type": "T", "identifier": "i", "stale": true}], "settling": "r", "incomplete": true,
         "doubtful": true, "rank": 2, "changedByHand": ["A"], "attempted": {"call": "c", "properties": {"A": 1}, "undo": "n", "unanswered": true},
-        "givenUpAt": 1, "givenUpRequest": "r", "residue": ["A"], "foundValues": {"A": 2}, "remnant": "proven", "sourceDigest": "d", "codeDigest": "c",
+        "givenUpAt": 1, "givenUpRequest": "r", "residue": ["A"], "foundValues": {"A": 2}, "keptValues": {"B": 3}, "remnant": "proven", "sourceDigest": "d", "codeDigest": "c",
         "departure": {"to": place, "deletionPolicy": null},
         "arrival": {"from": place, "published": false}, "formerStack": "Other",
     });

@@ -2,6 +2,7 @@
 //!
 //! The tests ask the services what exists. The record only tells them the names that cdkd has generated.
 
+mod kept_values;
 mod leftovers;
 mod like_cloudformation;
 mod outside;

@@ -26,6 +26,7 @@ use crate::resource_types::facts;
 use crate::run::plan::{Deployment, UpdateReads};
 use crate::schema::{self, ValueType};
 use crate::secrets::dynamic_reference::HEAD as REFERENCE_PREFIX;
+use crate::stack_plan::changes::kept_values::PropertyUpdate;
 use crate::stack_plan::live::resource::{Resource, readable_resources};
 use crate::stack_plan::view::assets::is_new_code;
 use crate::stack_plan::view::differences::{Difference as PlannedChange, differences_as};
@@ -172,7 +173,13 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
     let compared = with_forced_differences(step, resource, before, desired);
 
     // The template no longer sets these properties, but an update cannot reset them, so AWS keeps their values.
-    let kept = kept_by_aws(&schema, before, desired);
+    let mut kept = kept_by_aws(&schema, before, desired);
+    if let Some(state) = &step.before
+        && resource.part.is_empty()
+    {
+        let update = PropertyUpdate { schema: &schema, state, desired, is_return: false };
+        kept.extend(update.values_that_stay().into_iter().map(|(name, _)| name));
+    }
     let mut sent: Vec<String> =
         patch(&schema, &compared, desired).iter().filter_map(schema::patched_property).collect();
     sent.retain(|name| !kept.contains(name));

@@ -45,6 +45,9 @@ pub struct ChangedResource {
     /// are not counted as drift.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undeliverable: Vec<Difference>,
+    /// Values that AWS keeps although the template no longer sets them. They are not counted as drift.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<Difference>,
 }
 
 impl ChangedResource {
@@ -216,6 +219,7 @@ mod tests {
             deleted: name == "Gone",
             differences: Differences { deployed, others },
             undeliverable: Vec::new(),
+            kept: Vec::new(),
         };
         CheckedStack {
             changed: vec![

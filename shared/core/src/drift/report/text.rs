@@ -121,6 +121,12 @@ impl ChangedResource {
             write_line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
             write_differences(out, 6, &self.undeliverable);
         }
+        if !self.kept.is_empty() {
+            write_line(out, 4, "The app no longer sets this, but it stays until the app sets another value:");
+        }
+        for Difference { property, now, .. } in &self.kept {
+            write_line(out, 6, &format!("{property}: {}", unquoted(now.as_ref().unwrap_or(&Value::Null))));
+        }
         if !self.differences.others.is_empty() {
             write_line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
             write_differences(out, 6, &self.differences.others);

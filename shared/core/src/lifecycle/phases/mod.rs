@@ -150,11 +150,28 @@ impl Engine<'_> {
 
         match applied {
             Ok(End::Done) => {
-                Ok(Worked::Done { deletes: stack_plan::deletes_in(tree, &self.record())?.len() })
+                let deletes = stack_plan::deletes_in(tree, &self.record())?.len();
+                // The clean-up reports what a rollback could not restore. An error here would undo the rollback.
+                let needs_report = options.rollback_resources.is_some() && self.has_new_kept_values(plan);
+                Ok(Worked::Done { deletes: deletes.max(usize::from(needs_report)) })
             }
             Ok(End::Unfinished) => Ok(Worked::Unfinished { deletes: 0 }),
             Err(error) => self.handle_failure(plan, options, error).await,
         }
+    }
+
+    /// Deletes the resources that the template no longer has. A rollback then fails if it has left values in AWS.
+    pub async fn clean_up(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<Worked> {
+        let worked = Box::pin(self.delete_and_renew_snapshots(tree, plan, options)).await?;
+        if matches!(worked, Worked::Done { .. }) && options.rollback_resources.is_some() {
+            Box::pin(self.check_values_are_restored(plan)).await?;
+        }
+        Ok(worked)
     }
 
     /// Lets `delete` carry out the steps of a clean-up or a destroy, dependents first.

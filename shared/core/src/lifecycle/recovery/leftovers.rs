@@ -65,6 +65,9 @@ impl Engine<'_> {
         if plan.spared_leftovers.keeps_replaced_by_handler(step) && !self.removes_whole_stack() {
             return Box::pin(self.keep_replaced_by_handler(step, plan)).await;
         }
+        if Box::pin(self.is_held_by_kept_value(step)).await? {
+            return Ok(StepEnd::Postponed);
+        }
 
         let error = match self.delete(step).await {
             Err(error) => error,

@@ -161,6 +161,10 @@ impl Rollback<'_> {
     /// Carries out one delete. If AWS refuses it, the resource is recorded as a leftover, so that a second refusal does
     /// not fail the next deploy.
     async fn delete(&self, step: &Step) -> Result<StepEnd> {
+        if Box::pin(self.engine.is_held_by_kept_value(step)).await? {
+            return Ok(StepEnd::Postponed);
+        }
+
         let error = match self.try_delete(step).await {
             Err(error) => error,
             end => return end,

@@ -7,8 +7,10 @@
 use super::{Rollback, changed_generator};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
+use crate::lifecycle::kept_values::unrestored;
 use crate::provider::{Subject, choose};
 use crate::schema;
+use crate::stack_plan::changes::kept_values::newly_kept;
 use crate::stack_plan::live::imported::can_be_recorded;
 use crate::stack_plan::{self, Step};
 use crate::state::ResourceState;
@@ -64,7 +66,11 @@ impl Rollback<'_> {
             return Some(format!("was `{}`, which is gone", before.id()));
         };
 
-        // The residue is the properties that the run has set, and that AWS cannot remove again.
+        let kept = newly_kept(before, &current);
+        if !kept.is_empty() {
+            return Some(unrestored(&kept));
+        }
+        // The residue is the write-only properties that the run has set, and that AWS cannot remove again.
         if let Some(residue) = current.cdkd_metadata().residue.get()
             && before.cdkd_metadata().residue.get() != Some(residue)
         {

@@ -15,7 +15,6 @@
 
 mod clean_up;
 mod comparison;
-pub(super) mod found_values;
 mod open_calls;
 mod restore;
 mod reuse;
@@ -142,6 +141,12 @@ impl<'r> Rollback<'r> {
         if errors.is_empty() {
             for step in &self.plan.applies {
                 engine.recheck_all_doubtful(&step.id).await?;
+            }
+        }
+        // This drops the kept values from the record that AWS has reset after all.
+        for step in &self.plan.applies {
+            if let Some(before) = &step.before {
+                engine.values_kept_since(&step.id, before).await?;
             }
         }
         errors.extend(self.differences(&errors));

@@ -29,7 +29,7 @@ impl Engine<'_> {
     }
 
     /// Whether a resource is in `to_delete`. One of the two functions above, or a rollback, must have set that list.
-    pub(super) fn is_about_to_be_deleted(&self, resource: &RecordedResource) -> bool {
+    pub(in crate::lifecycle) fn is_about_to_be_deleted(&self, resource: &RecordedResource) -> bool {
         self.to_delete.borrow().iter().any(|doomed| doomed.is(resource))
     }
 

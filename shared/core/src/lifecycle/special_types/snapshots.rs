@@ -149,7 +149,7 @@ fn is_api_deployment(state: &ResourceState) -> bool {
 impl Engine<'_> {
     /// Deletes the resources that the template no longer has. An API deployment that still serves a deleted method is
     /// then replaced. An early return has `deletes: 0`, which stands for an unknown number of steps.
-    pub async fn clean_up(
+    pub(in crate::lifecycle) async fn delete_and_renew_snapshots(
         &self,
         tree: &StackTree<'_>,
         plan: &Plan,

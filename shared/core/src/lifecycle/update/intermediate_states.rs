@@ -38,7 +38,10 @@ impl Engine<'_> {
             return_if_unfinished!(self.update_once(&intermediate, &state).await?);
             state = self.resource(target.address).unwrap_or(state);
         }
-        self.update_once(target, &state).await
+        return_if_unfinished!(self.update_once(target, &state).await?);
+
+        self.check_removals(target, &state).await?;
+        Ok(End::Done)
     }
 
     /// Waits until a table has finished the changes of its indexes.

@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use crate::error::{Error, Result};
 use crate::lifecycle::engine::Engine;
-use crate::lifecycle::rollback::found_values::restore_found_values;
 use crate::lifecycle::target::Target;
 use crate::safeguard::Safeguard;
+use crate::stack_plan::live::policies::{keep_log_delivery, writes_bucket_policy};
 use crate::stack_plan::rollback::irreversible;
 use crate::state::ResourceState;
 use crate::{schema, stack_plan};
@@ -28,7 +28,7 @@ impl Target<'_> {
         }
 
         self.drop_repeated_handler_secrets(state, &mut patch);
-        restore_found_values(self, state, &mut patch);
+        self.property_update(state).adjust(&mut patch);
         patch
     }
 
@@ -66,11 +66,12 @@ pub(super) fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
     }
 
     // The model is needed in these cases:
-    // - The patch sets a shared list or the tags as a whole, and has to keep what others have added in AWS.
+    // - The patch sets a shared list, a bucket policy or the tags as a whole, and has to keep what others have added in AWS.
     // - The service refuses some values that it returns itself, and Cloud Control would send them back (echoes).
     // - The patch sets a value that AWS can only raise, and the value in AWS may be higher already.
     // - `complete_patch` has work to do, such as dropping the removal of a property that AWS does not have.
     stack_plan::changes_shared_list(target.type_name(), patch)
+        || writes_bucket_policy(target.type_name(), patch)
         || stack_plan::changes_tags(&target.schema, patch)
         || stack_plan::has_refused_echoes(target.type_name())
         || irreversible::sets_growing_property(target.type_name(), patch)
@@ -96,6 +97,9 @@ impl Engine<'_> {
         }
 
         stack_plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
+        if writes_bucket_policy(target.type_name(), patch) {
+            keep_log_delivery(state, live, patch);
+        }
 
         let add_resource_to_message = |error: Error| {
             let message = format!(

@@ -8,7 +8,7 @@
 use crate::resource_types::Service;
 use crate::resource_types::{
     AttributeFacts, DeleteAction, DeleteFacts, DriftFacts, IdentifierFacts, IdentityFacts, MigrationFacts,
-    NameFacts, Naming, ORDINARY, Properties, ServiceDelete, TimingFacts, ToolId, TypeFacts,
+    NameFacts, Naming, ORDINARY, Properties, ServiceDelete, TimingFacts, ToolId, TypeFacts, UpdateFacts,
 };
 
 pub(crate) const TYPES: &[TypeFacts] = &[
@@ -60,6 +60,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::S3::BucketPolicy",
+        update: UpdateFacts { keeps_log_delivery: true, ..UpdateFacts::ORDINARY },
         identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
         identifier: IdentifierFacts {
             identifier_of_properties: Some(|policy| policy["Bucket"].as_str().map(str::to_owned)),

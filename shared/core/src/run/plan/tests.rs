@@ -200,10 +200,10 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
             json!({"LogGroupName": group, "FilterPattern": "", "MetricTransformations": [transformation]});
         json!({"Type": "AWS::Logs::MetricFilter", "Properties": properties})
     };
-    let stream = |properties: Value| json!({"Type": "AWS::Kinesis::Stream", "Properties": properties});
-    let deployed =
-        json!({"Filter": filter("a"), "Clicks": stream(json!({"ShardCount": 1})), "Jobs": queue("a")});
-    let wanted = json!({"Filter": filter("b"), "Clicks": stream(json!({"ShardCount": 1, "RetentionPeriodHours": 48})), "Jobs": queue("b")});
+    let secret = |properties: Value| json!({"Type": "AWS::SecretsManager::Secret", "Properties": properties});
+    let deployed = json!({"Filter": filter("a"), "Token": secret(json!({})), "Jobs": queue("a")});
+    let wanted =
+        json!({"Filter": filter("b"), "Token": secret(json!({"SecretString": "s"})), "Jobs": queue("b")});
     let warnings = |triggers: Option<RollbackTriggers>| {
         let config = deploy(Guards { triggers, ..Guards::default() }, &["Api"]);
         let mut views =
@@ -221,7 +221,7 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
             "`Filter` is deleted before its replacement is created; if an alarm rolls the deploy back, \
              the old resource can only be created again from scratch. If you accept that, no action is \
              needed",
-            "if an alarm rolls the deploy back, `Clicks` keeps its new RetentionPeriodHours, because AWS cannot remove that \
+            "if an alarm rolls the deploy back, `Token` keeps its new SecretString, because AWS cannot remove that \
              setting once it is set. If you accept that, no action is needed",
         ]
     );

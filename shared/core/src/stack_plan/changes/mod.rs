@@ -6,6 +6,7 @@
 pub(super) mod attributes;
 pub(super) mod diff;
 pub(super) mod echoes;
+pub mod kept_values;
 pub mod masked;
 pub mod pins;
 pub(super) mod replacement;

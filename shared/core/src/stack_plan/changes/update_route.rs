@@ -11,6 +11,7 @@
 use serde_json::Value;
 
 use super::diff::{kept_by_aws, removed_write_only};
+use super::kept_values::warning_of_kept;
 use crate::direct_calls;
 use crate::json::items_or_single;
 use crate::name::ResourceType;
@@ -96,7 +97,7 @@ pub(crate) fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Va
     removable
 }
 
-/// Returns the properties that the template no longer sets, but that keep their values in AWS on every route.
+/// Returns the write-only properties that the template no longer sets, but that keep their values in AWS on every route.
 pub(crate) fn irremovable(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     let removable_by_stack = removed_by_stack(schema, before, desired);
     let mut kept = kept_by_aws(schema, before, desired);
@@ -187,7 +188,7 @@ pub(crate) fn fits_template(properties: &Node) -> bool {
     secrets.iter().all(|secret| **secret == Secret::own(&secret.token))
 }
 
-/// Warns if an update needs a temporary stack, and if removed properties will keep their values in AWS.
+/// Warns if an update needs a temporary stack, and if removed write-only properties will keep their values in AWS.
 pub(crate) fn warnings(step: &Step) -> Vec<String> {
     if step.operation != Operation::Update || !step.provisioner.patches_live_model() {
         return Vec::new();
@@ -206,12 +207,7 @@ pub(crate) fn warnings(step: &Step) -> Vec<String> {
 
     let kept = irremovable(&schema, state.properties(), &step.desired);
     if !kept.is_empty() {
-        warnings.push(format!(
-            "`{}` keeps its current {}: the template no longer sets a value, but an update cannot reset \
-             it; set the value that you want explicitly",
-            step.id,
-            kept.join(", ")
-        ));
+        warnings.push(warning_of_kept(step.id.as_str(), &kept.join(", ")));
     }
     warnings
 }
@@ -228,7 +224,8 @@ mod tests {
         for (type_name, before, desired, expected) in [
             ("AWS::Synthetics::Canary", json!({}), json!({}), Route::StackThenPatch),
             ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Body": {} }), Route::StackThenPatch),
-            ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Name": "n" }), Route::PatchThenStack),
+            ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Name": "n" }), Route::Patch),
+            ("AWS::WAFv2::IPSet", json!({}), json!({ "Addresses": [] }), Route::PatchThenStack),
             ("AWS::EKS::Cluster", json!({}), json!({ "KubernetesNetworkConfig": { "A": 1 } }), Route::Stack),
             ("AWS::EKS::Cluster", json!({}), json!({ "Version": "2" }), Route::Patch),
             ("AWS::Lambda::Function", json!({}), json!({ "MemorySize": 1 }), Route::Patch),

@@ -6,6 +6,7 @@
 pub mod compare;
 pub mod imported;
 pub mod owners;
+pub(crate) mod policies;
 pub(crate) mod properties;
 pub mod resource;
 pub mod same;

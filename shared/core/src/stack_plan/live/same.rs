@@ -4,12 +4,16 @@
 //! For example, AWS may return `8.0.35` for the version `8.0`, or an ARN for a name.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 
 use serde_json::Value;
 
 use crate::arn::Arn;
 use crate::json;
 use crate::schema;
+
+/// The numbers of the protocols that EC2 returns by name.
+const PROTOCOLS: [(&str, &str); 4] = [("1", "icmp"), ("6", "tcp"), ("17", "udp"), ("58", "icmpv6")];
 
 /// Returns the document that a text contains as JSON, or the value itself. Policies and definitions of state machines may be
 /// objects in a template and texts in AWS, or the other way round.
@@ -27,7 +31,7 @@ pub(crate) fn parse_embedded_json(value: &Value) -> Cow<'_, Value> {
 /// unchanged.
 ///
 /// Most of these cases come from reports of false drift: cloudformation-coverage-roadmap issues 994, 1468, 2557, 2564 and 2565,
-/// and the tests of go-to-k/cdk-real-drift.
+/// the tests of go-to-k/cdk-real-drift, and `propertyTransform` in the resource schemas.
 pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user_defined: bool) -> bool {
     if schema::loosely_equal(deployed, live) {
         return true;
@@ -48,6 +52,18 @@ pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user
 
     // AWS may return an ARN for a name, or a name for an ARN.
     if is_name_of_arn(deployed, live) || is_name_of_arn(live, deployed) {
+        return true;
+    }
+
+    // CDK ends the ARN of a log group with `:*`, which many services drop. In a policy, the two differ.
+    let is_log_group = deployed.contains(":log-group:") && !name.ends_with("Resource");
+    if is_log_group && deployed.trim_end_matches(":*") == live.trim_end_matches(":*") {
+        return true;
+    }
+
+    if let Some(block) = network(deployed)
+        && network(live) == Some(block)
+    {
         return true;
     }
 
@@ -72,8 +88,28 @@ pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user
         "Tier" => deployed == "Intelligent-Tiering",
         // Cognito adds a prefix to the custom attributes of a user pool.
         "Name" => live.strip_prefix("custom:") == Some(deployed),
+        "IpProtocol" => PROTOCOLS.contains(&(deployed, live)),
+        "AuthMechanism" | "PluginName" => deployed.replace('-', "_") == live,
+        "DestinationPortRange" | "SourcePortRange" => deployed == format!("{live}-{live}"),
+        // A file system that is open to replication shows that it is being replicated to.
+        "ReplicationOverwriteProtection" => deployed == "DISABLED" && live == "REPLICATING",
+        // A family stands for its latest revision.
+        "TaskDefinition" => live.rsplit_once(':').is_some_and(|(family, _)| is_name_of_arn(deployed, family)),
         _ => false,
     }
+}
+
+/// Returns whether a CIDR block is of IPv4, the bits of its prefix, and their number. AWS returns
+/// `10.0.0.0/16` for `10.0.0.1/16`, and the shortest form of an IPv6 address.
+fn network(block: &str) -> Option<(bool, u128, u32)> {
+    let (address, length) = block.split_once('/')?;
+    let length: u32 = length.parse().ok()?;
+    let address: IpAddr = address.parse().ok()?;
+    let (bits, width) = match address {
+        IpAddr::V4(address) => (u128::from(address.to_bits()), 32_u32),
+        IpAddr::V6(address) => (address.to_bits(), 128),
+    };
+    Some((address.is_ipv4(), bits.unbounded_shr(width.checked_sub(length)?), length))
 }
 
 /// AWS may change the case of a text, end a domain name with a dot, and end a path with a slash.
@@ -167,6 +203,32 @@ mod tests {
                 json!("arn:aws:execute-api:us-east-1:123456789012:a1b2/*"),
                 true,
             ),
+            (
+                "DestinationArn",
+                json!("arn:aws:logs:r:1:log-group:a:*"),
+                json!("arn:aws:logs:r:1:log-group:a"),
+                true,
+            ),
+            (
+                "DestinationArn",
+                json!("arn:aws:logs:r:1:log-group:a:*"),
+                json!("arn:aws:logs:r:1:log-group:b"),
+                false,
+            ),
+            (
+                "Resource",
+                json!("arn:aws:logs:r:1:log-group:a"),
+                json!("arn:aws:logs:r:1:log-group:a:*"),
+                false,
+            ),
+            ("CidrIp", json!("10.0.0.1/16"), json!("10.0.0.0/16"), true),
+            ("CidrIp", json!("10.0.0.0/16"), json!("10.1.0.0/16"), false),
+            ("CidrIpv6", json!("2001:0db8:0:0::/64"), json!("2001:db8::/64"), true),
+            ("CidrIp", json!("0.0.0.0/0"), json!("::/0"), false),
+            ("IpProtocol", json!("6"), json!("tcp"), true),
+            ("IpProtocol", json!("17"), json!("tcp"), false),
+            ("TaskDefinition", json!("web"), json!("arn:aws:ecs:r:1:task-definition/web:7"), true),
+            ("TaskDefinition", json!("web:6"), json!("arn:aws:ecs:r:1:task-definition/web:7"), false),
             ("Name", json!("tenant"), json!("custom:tenant"), true),
             ("A", json!(""), json!("arn:aws:iam::123456789012:role/"), false),
         ] {

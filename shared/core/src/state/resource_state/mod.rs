@@ -260,6 +260,15 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.found_values.set_map(found));
     }
 
+    /// Returns, by property, the value that AWS keeps although the template no longer sets it.
+    pub fn kept_values(&self) -> Map<String, Value> {
+        self.cdkd_metadata().kept_values.to_map()
+    }
+
+    pub fn set_kept_values(&mut self, kept: Map<String, Value>) {
+        self.change_cdkd_metadata(|cdkd| cdkd.kept_values.set_map(kept));
+    }
+
     /// Whether the resource may be gone, because its delete has failed or because it may have been deleted with its parent.
     pub fn is_doubtful(&self) -> bool {
         !self.cdkd_metadata().doubtful.is_absent()

@@ -12,7 +12,7 @@ use super::resources::{queue_arn, resource, trust};
 use super::runs::{document, plan, roll_back};
 
 /// Returns the model that Cloud Control has for a resource on record.
-fn model(world: &World, stack: &str, logical_id: &str) -> Value {
+pub(super) fn model(world: &World, stack: &str, logical_id: &str) -> Value {
     let row = world.row(stack, logical_id);
     let request = json!({ "TypeName": row["resourceType"], "Identifier": row["physicalId"] });
     let found = world.aws.api().json(Json::CloudControl, "GetResource", &request).unwrap();

@@ -131,6 +131,12 @@ fn keep_current_attributes(state: &mut ResourceState, current: &ResourceState) {
 
 /// Copies the metadata that describes what AWS has now into the state from before the run.
 fn keep_current_metadata(state: &mut ResourceState, current: &ResourceState) {
+    // The rollback has restored the kept values from before the run, so they count too.
+    let kept = current.kept_values();
+    if !kept.is_empty() {
+        state.set_kept_values(state.kept_values().into_iter().chain(kept).collect());
+    }
+
     state.change_cdkd_metadata(|metadata| {
         metadata.parts.clone_from(&current.cdkd_metadata().parts);
         // `residue` lists the properties that the rollback could not remove.

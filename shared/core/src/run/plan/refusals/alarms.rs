@@ -90,7 +90,7 @@ fn warning_if_irreversible(step: &Step) -> Option<String> {
     })
 }
 
-/// Returns the properties that a step sets for the first time, and that no update can remove again.
+/// Returns the write-only properties that a step sets for the first time, and that no update can remove again.
 fn irremovable_properties(step: &Step) -> Vec<String> {
     if step.operation != Operation::Update {
         return Vec::new();

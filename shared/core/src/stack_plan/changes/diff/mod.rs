@@ -105,14 +105,16 @@ fn is_within_create_only(schema: &TypeSchema, path: &PropertyPath) -> bool {
     schema.create_only.iter().any(|create_only| create_only.covers(path))
 }
 
-/// Returns the properties that the template no longer sets, but whose values stay in AWS because [`patch`] cannot reset them.
+/// Returns the write-only properties that the template no longer sets, but whose values stay in AWS because [`patch`]
+/// cannot reset them. [`kept_values`](super::kept_values) deals with the properties that can be read.
 pub(crate) fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     let mut kept: Vec<String> =
         removed_write_only(schema, before, desired).iter().map(ToString::to_string).collect();
 
     for name in changed(&schema.type_name, before, desired) {
         let is_removed = desired.get(&name).is_none();
-        if is_removed && reset(&schema.type_name, &name, desired) == Some(Reset::Never) {
+        let is_write_only = schema.write_only.iter().any(|path| path.top() == name);
+        if is_removed && is_write_only && reset(&schema.type_name, &name, desired) == Some(Reset::Never) {
             kept.push(name);
         }
     }

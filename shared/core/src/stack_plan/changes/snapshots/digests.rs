@@ -216,7 +216,7 @@ pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceSta
 ///
 /// A snapshot that cdkd has adopted, or that an earlier version of cdkd has made, starts without a source digest.
 /// `with_missing_digests` later gives it an assumed source digest, and marks that with `UNKNOWN_CODE`.
-pub(crate) fn has_original_digests(state: &ResourceState) -> bool {
+pub fn has_original_digests(state: &ResourceState) -> bool {
     !state.cdkd_metadata().source_digest.is_absent()
         && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN_CODE)
 }

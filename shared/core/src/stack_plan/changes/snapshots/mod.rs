@@ -19,8 +19,8 @@ mod freshness;
 
 use serde_json::Value;
 
-pub use self::digests::marked_for_renewal;
-pub(crate) use self::digests::{CodeChange, has_leftovers, has_original_digests, keep_snapshots_current};
+pub(crate) use self::digests::{CodeChange, has_leftovers, keep_snapshots_current};
+pub use self::digests::{has_original_digests, marked_for_renewal};
 pub(crate) use self::freshness::Freshness;
 use crate::address::ResourceAddress;
 use crate::graph::reachable;

@@ -9,6 +9,7 @@ use super::{Difference, is_nothing};
 use crate::json::scalar;
 use crate::resource_types::facts;
 use crate::schema::TypeSchema;
+use crate::stack_plan::live::policies::{DEFAULT_VERSION, is_for_log_delivery, with_canonical_users};
 use crate::stack_plan::live::same::{is_same_scalar, parse_embedded_json};
 use crate::stack_plan::live::shown::{HIDDEN, is_user_defined, shown};
 use crate::value::MASK;
@@ -72,6 +73,12 @@ impl Comparison<'_> {
         }
         if self.is_equivalent(location, before, now) {
             return;
+        }
+
+        if !self.is_exact
+            && let Some(principal) = with_canonical_users(before, now)
+        {
+            return self.compare_values(location, before, &principal, differences_found);
         }
 
         let mut location = location.clone();
@@ -168,7 +175,8 @@ impl Comparison<'_> {
         }
         for (name, value) in now {
             let is_added = self.member(before, name).is_none();
-            if is_added {
+            let is_default_of_policy = name == "Version" && value == DEFAULT_VERSION;
+            if is_added && !is_default_of_policy {
                 self.report_if_relevant(&location.member(name), None, Some(value), differences_found);
             }
         }
@@ -213,6 +221,9 @@ impl Comparison<'_> {
                 None => unmatched_before.push(item),
             }
         }
+
+        unmatched_now
+            .retain(|item| !is_for_log_delivery(item) || before.iter().any(|own| own["Sid"] == item["Sid"]));
 
         // A remaining item counts as edited if a live item has its key, such as the `Key` of a tag. An item without a
         // key counts as edited only if just one item is left on each side. Otherwise the item was removed.
