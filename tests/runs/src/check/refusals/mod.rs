@@ -174,7 +174,12 @@ impl<'a> PlannedStacks<'a> {
             change.actor.recovers && change.operation == Operation::Create && change.type_name == QUEUE
         });
 
-        queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
+        let is_moving = self.any_stack(|name| self.seen(name).is_moving);
+        let is_at_risk = |id: &str| {
+            if self.is_wanted_back(id) { is_guarded && !is_moving } else { is_guarded || may_be_moving }
+        };
+
+        queues.any(|id| is_at_risk(&id))
             || is_guarded && has_recovered_queue
             || is_guarded && self.deletes_custom_resource()
             || is_guarded && self.gives_up_queue_of_other_stack() && self.creates_queue()
