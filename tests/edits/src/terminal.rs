@@ -11,7 +11,8 @@ use crate::Result;
 use crate::account::Account;
 
 /// Gives a command a terminal, and connects that to the standard input and output. If this process ends, the terminal hangs up.
-const PTY: &str = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
+/// That has to end the command under `nohup` too.
+const PTY: &str = "import os, pty, signal, sys; signal.signal(signal.SIGHUP, signal.SIG_DFL); sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
 /// How long a command may print nothing.
 const PATIENCE: Duration = Duration::from_mins(5);
 /// What `watch` says when it has nothing more to do.
