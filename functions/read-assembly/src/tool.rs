@@ -63,7 +63,7 @@ async fn refuse_unless_converted(invocation: &Invocation, key: &RecordKey) -> Re
     if !is_converted {
         let message = format!(
             "{key} cannot be adopted with the other stacks that you named: they were deployed \
-             by the npm package `cdkd` (a different tool from `cdkdctl`), and {key} was not"
+             by the npm package `@cdkd/cli` (a different tool from `cdkdctl`), and {key} was not"
         );
         return Err(Error::new(Code::CannotAdopt, message).hint(format!(
             "adopt it with a separate command: \
@@ -77,7 +77,7 @@ async fn refuse_unless_converted(invocation: &Invocation, key: &RecordKey) -> Re
 /// Returns the notice that tells the user about the conversion of a stack.
 pub(crate) fn conversion_notice(stack: &StackRef) -> String {
     format!(
-        "{} was deployed by the npm package `cdkd` (a different tool from `cdkdctl`). The adoption \
+        "{} was deployed by the npm package `@cdkd/cli` (a different tool from `cdkdctl`). The adoption \
          changes none of its resources. Afterwards, deploy the stack only with `cdkdctl`",
         stack.key()
     )

@@ -24,7 +24,7 @@ pub async fn connect(config: &Config, terminal: &Terminal) -> Result<Client> {
 /// Like [`connect`], but looks for cdkd in `region` if neither the environment nor the profile names a region.
 pub async fn connect_in(region: Option<&str>, config: &Config, terminal: &Terminal) -> Result<Client> {
     let client = sign_in(region, config).await?;
-    announce(&client, config, terminal);
+    announce(&client, config.region.as_deref(), config, terminal);
     Ok(client)
 }
 
@@ -38,7 +38,7 @@ pub fn sign_in_beside_app(config: &Config) -> Result<Client> {
 /// Like [`connect`], for the commands that create or remove the installation of a region, and must not go to another.
 pub async fn connect_to_own_region(config: &Config, terminal: &Terminal) -> Result<Client> {
     let client = sign_in_to_own_region(config.region.as_deref(), config).await?;
-    announce(&client, config, terminal);
+    announce(&client, config.region.as_deref(), config, terminal);
     Ok(client)
 }
 
@@ -106,13 +106,11 @@ pub fn warn_of_profiles(config: &Config, terminal: &Terminal) {
 
 /// Prints the account, the region and the profile, and the region of the stacks if it is another one. Warnings about
 /// the profile files come first. With `--quiet`, nothing is printed.
-pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
+pub fn announce(client: &Client, region_of_stacks: Option<&str>, config: &Config, terminal: &Terminal) {
     warn_of_profiles(config, terminal);
     if !config.quiet {
         let profile = config.profile.as_ref().map_or_default(|name| format!(", profile {name}"));
-        let other_region = client
-            .region_for_input(config.region.as_deref())
-            .filter(|region| region != client.region.as_str());
+        let other_region = region_of_stacks.filter(|region| *region != client.region.as_str());
         let stack_region = other_region.map_or_default(|region| format!(", stacks in {region}"));
         terminal.announce(&format!(
             "account {}, region {}{profile}{stack_region}",

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use self::ReplacedBy::{AddingOrRemoving, AnyChange, Removing};
 use super::facts;
-use crate::schema::loosely_equal;
+use crate::json::scalar;
 
 #[derive(Clone, Copy)]
 enum ReplacedBy {
@@ -75,7 +75,9 @@ pub(crate) fn replacing_property(type_name: &str, before: &Value, desired: &Valu
         value.cloned().or_else(|| default.map(|(_, value)| value.into()))
     };
     let replaces = |path: &str, cause| match (value_at(before, path), value_at(desired, path), cause) {
-        (Some(old), Some(new), AnyChange) => !loosely_equal(&old, &new),
+        (Some(old), Some(new), AnyChange) => {
+            old != new && (scalar(&old).is_none() || scalar(&old) != scalar(&new))
+        }
         (Some(_), None, _) | (None, Some(_), AnyChange | AddingOrRemoving) => true,
         _ => false,
     };

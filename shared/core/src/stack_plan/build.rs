@@ -29,7 +29,7 @@ use super::values::planned_values::{PlannedChange, PlannedResources};
 use super::values::recorded::can_read_missing_attribute;
 use super::{
     Operation, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested, patch,
-    replacement_policy, typical_seconds, weights, with_stack_tags,
+    replacement_policy, typical_seconds, weights, with_tags_for,
 };
 use crate::address::{ResourceAddress, StackPath};
 use crate::direct_calls;
@@ -326,6 +326,9 @@ impl Planner<'_> {
 
         planned.warnings.extend(warning_of_type(&step));
         planned.warnings.extend(super::changes::update_route::warnings(&step));
+        planned
+            .warnings
+            .extend(super::changes::kept_values::warnings(&step, self.rollback_resources.is_some()));
         planned.warnings.extend(super::changes::rotation::warning_about_new_value(&step));
         planned.warnings.extend(super::adoption::release_warnings::for_step(&step, self.record));
         planned.steps.push(step);
@@ -481,7 +484,7 @@ impl Planner<'_> {
         // `in_recorded_form` turns unknown parts into plain text, so keep a copy that still tells them apart.
         let has_unknowns = evaluated.unknown().is_some();
         let with_unknowns = if has_unknowns { Some(evaluated.clone()) } else { None };
-        let mut desired = in_recorded_form(schema, evaluated, tags);
+        let mut desired = in_recorded_form(schema, state, evaluated, tags);
 
         // The record may lack an attribute of an existing resource, such as `Ipv6CidrBlocks` of a VPC. The attribute is
         // unknown until cdkd reads it from AWS, but that is no sign of a change. So a property that uses the attribute
@@ -530,7 +533,7 @@ impl Planner<'_> {
             return true;
         };
 
-        let desired = in_recorded_form(change.schema, worst_case, tags);
+        let desired = in_recorded_form(change.schema, Some(state), worst_case, tags);
         PropertyChange { desired: &desired, ..change }.may_replace(state)
     }
 
@@ -578,6 +581,12 @@ impl Planner<'_> {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
 
+        let required_from = |state: &ResourceState| {
+            let mut before = Cow::Borrowed(state.properties());
+            super::copy_equivalent_spelling(state, &mut before, || change.desired.clone());
+            PropertyChange { before: &before, ..change }.required()
+        };
+
         let earlier = rollback_resources.find_earlier(address, self.record);
         let Some(earlier) = earlier else {
             // There is nothing to get back if the logical id still has the resource of the earlier deploy. But if that
@@ -585,8 +594,7 @@ impl Planner<'_> {
             if let Some(current) = self.record.view(address)
                 && rollback_resources.had_at(address, current)
                 && are_all_values_known
-                && let RequiredChange::Replace { because } =
-                    (PropertyChange { before: current.properties(), ..change }).required()
+                && let RequiredChange::Replace { because } = required_from(current)
             {
                 return refuse_if_it_holds_data(no_longer_fits(current, &because));
             }
@@ -608,9 +616,7 @@ impl Planner<'_> {
         }
 
         // The resource fits if an update can bring it to the template.
-        let RequiredChange::Replace { because } =
-            (PropertyChange { before: earlier_state.properties(), ..change }).required()
-        else {
+        let RequiredChange::Replace { because } = required_from(earlier_state) else {
             return Ok(Some(earlier_state));
         };
 
@@ -781,8 +787,13 @@ fn has_only_kept_secrets(properties: &Node) -> bool {
 }
 
 /// Adds the tags of the stack to evaluated properties, and gives the values the types of the schema, as in the record.
-fn in_recorded_form(schema: &TypeSchema, properties: Node, tags: &Map<String, Value>) -> Value {
-    let mut properties = with_stack_tags(schema, properties.into_preview(), tags);
+fn in_recorded_form(
+    schema: &TypeSchema,
+    existing: Option<&ResourceState>,
+    properties: Node,
+    tags: &Map<String, Value>,
+) -> Value {
+    let mut properties = with_tags_for(schema, existing, properties.into_preview(), tags);
     schema::coerce(schema, &mut properties);
     properties
 }

@@ -52,6 +52,7 @@ pub use changes::replacement::{PropertyChange, RequiredChange, check_identity};
 pub(crate) use changes::replacement::{colliding_properties, is_deleted_first, replacement_policy};
 pub(crate) use changes::rotation::{changed_generator, overwrites_secret, refresh_secrets};
 pub(crate) use changes::tags::changes_tags;
+pub(crate) use changes::tags::with_tags_for;
 pub use changes::tags::{is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags};
 pub use checks::validation::check_types;
 pub(crate) use checks::validation::check_without_cloud_control;

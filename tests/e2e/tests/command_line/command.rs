@@ -280,7 +280,7 @@ fn the_profile_of_the_app_wins_over_the_environment() {
         |arguments: &[&str]| Said::by_running(command("app", arguments).env("AWS_REGION", "eu-west-2"));
     let said = in_london(&["status", "--print"]).progress;
     let origin = "the profile sandbox comes from `profile` in cdk.json";
-    assert_eq!(said, format!("{origin}\naccount {account}, region eu-west-2, profile sandbox\n"));
+    assert_eq!(said, format!("{origin}\naccount {account}, region us-east-1, profile sandbox\n"));
     in_london(&["status", "--profile", ""]).refuses(&format!("account {OTHER}, region eu-west-2\n"));
 
     for (settings, error) in [

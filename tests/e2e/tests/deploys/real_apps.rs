@@ -54,6 +54,8 @@ fn the_name_that_cdk_derives_finds_the_secret_and_may_be_set_in_the_app() {
 
     assert_eq!(world.deploy(app(json!({ "GenerateSecretString": {}, "Name": name }))).word(), "unchanged");
     world.deploy(app(json!({ "GenerateSecretString": {}, "Name": name, "Description": "named" })));
+    world.deploy(app(json!({ "GenerateSecretString": {}, "Name": name, "Description": "changed" })));
+    run(world.aws.api(), &["rollback", "shop-prod", "--yes"]).shows("deployed");
     world.deploy(unnamed());
     assert_eq!(value_by_derived_name(), password);
 }
@@ -112,6 +114,38 @@ fn a_template_inside_an_asset_finds_its_code() {
 }
 
 #[test]
+fn a_template_inside_an_asset_finds_a_nested_template_and_its_code() {
+    const BUCKET: &str = "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}";
+    let world = World::start(Options::default());
+    let api = world.aws.api();
+    run(api, &["bootstrap"]).shows("");
+    let bucket = format!("cdk-hnb659fds-assets-{ACCOUNT}-{REGION}");
+    api.create_bucket(&bucket).unwrap();
+
+    let [code, inner, nested] = [("a", "zip"), ("b", "json"), ("c", "json")]
+        .map(|(digit, ending)| format!("{}.{ending}", digit.repeat(64)));
+    let asset = |path: &str, key: &str| json!({ "source": { "path": path }, "destinations": { "d": { "bucketName": BUCKET, "objectKey": key } } });
+    let url = |key: &str| json!({ "Fn::Sub": format!("https://s3.amazonaws.com/{BUCKET}/{key}") });
+    let child = json!({ "Child": {
+        "Type": "AWS::CloudFormation::Stack", "Properties": { "TemplateURL": url(&nested) },
+        "Metadata": { "aws:asset:path": "child.nested.template.json", "aws:asset:property": "TemplateURL" },
+    } });
+
+    world.deploy(
+        App::from(Stack::with("Set", &json!({ "Url": setting(&url(&inner)) })))
+            .assets("Set", &json!({ "inner": asset("asset.inner.json", &inner) }))
+            .stack(Stack::with("Member", &child))
+            .assets("Member", &json!({ "nested": asset("child.nested.template.json", &nested), "code": asset("asset.code.zip", &code) }))
+            .file("asset.inner.json", json!({ "Resources": child }).to_string().as_bytes())
+            .file("child.nested.template.json", json!({ "Resources": { "Code": setting(&url(&code)) } }).to_string().as_bytes())
+            .file("asset.code.zip", b"code"),
+    );
+    for key in [nested, code] {
+        assert!(api.get_object(&bucket, &key).unwrap().is_some(), "{key}");
+    }
+}
+
+#[test]
 fn a_named_parameter_goes_to_a_stack_that_begins_to_read_from_its_old_one() {
     let world = world();
     let named = |value: Value| json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Name": "/handed/over", "Type": "String", "Value": value } });
@@ -131,6 +165,29 @@ fn a_named_parameter_goes_to_a_stack_that_begins_to_read_from_its_old_one() {
         json!({ "Arn": earlier_read, "P": named(read("HandOld", "Url", None)) }),
     ));
     assert_eq!(parameter_value(&world, "HandNew", "P"), world.physical_id("HandOld", "Jobs").as_str());
+
+    // On the way back, the create would come first and fail. The parameter must not be lost between the stacks.
+    let old =
+        json!({ "Resources": { "Jobs": queue, "P": named(json!({ "Ref": "Jobs" })) }, "Outputs": outputs });
+    let back =
+        App::from(Stack::new("HandOld", &old)).stack(Stack::with("HandNew", &json!({ "Other": queue })));
+    says(&world.try_deploy(back).refused("ProvisioningFailed"), &["--moves auto"]);
+    assert!(world.aws.api().parameter("/handed/over").unwrap().is_some());
+}
+
+#[test]
+fn a_tag_of_the_stack_replaces_nothing_and_a_tag_of_the_resource_does() {
+    let world = world();
+    let deploy = |commit: &str, team: &str| {
+        let properties = json!({ "Strategy": "spread", "Tags": [{ "Key": "team", "Value": team }] });
+        let group = json!({ "Group": { "Type": "AWS::EC2::PlacementGroup", "Properties": properties } });
+        world.deploy(Stack::with("Retagged", &group).property("tags", json!({ "commit": commit })));
+        world.physical_id("Retagged", "Group")
+    };
+
+    let first = deploy("1", "shop");
+    assert_eq!(deploy("2", "shop"), first);
+    assert_ne!(deploy("2", "search"), first);
 }
 
 #[test]
@@ -275,6 +332,7 @@ fn a_warning_that_cdk_has_printed_is_not_repeated() {
                 json!({ "/Annotated/Jobs": [{ "type": "aws:cdk:warning", "data": "an old runtime" }] });
         });
     let home = crate::guards::named_data::app_folder(&world, "annotated", &json!({}), app);
+    std::fs::write(home.join("cdk.json"), r#"{ "app": "node app.js" }"#).unwrap();
     let plan = |arguments: &[&str]| {
         Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(arguments))
             .shows("Annotated")

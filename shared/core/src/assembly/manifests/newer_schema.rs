@@ -3,7 +3,7 @@
 //! Most new versions add only what few apps use, or what no deploy reads. So a newer manifest is refused only if its
 //! stacks or assets have something that is not listed here.
 //!
-//! Source: `schema/` in `@aws-cdk/cloud-assembly-schema` 57.0.0.
+//! Source: `schema/` in `@aws-cdk/cloud-assembly-schema` 57.0.0. `aws-cdk-lib` also writes `additionalDependencies`.
 
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ const PROPERTIES: KnownFields = &[
         "aws:cloudformation:stack",
         "templateFile parameters tags notificationArns stackName terminationProtection assumeRoleArn assumeRoleExternalId \
          assumeRoleAdditionalOptions cloudFormationExecutionRoleArn lookupRole stackTemplateAssetObjectUrl \
-         requiresBootstrapStackVersion bootstrapStackVersionSsmParameter validateOnSynth",
+         requiresBootstrapStackVersion bootstrapStackVersionSsmParameter validateOnSynth additionalDependencies",
     ),
     ("cdk:asset-manifest", "file requiresBootstrapStackVersion bootstrapStackVersionSsmParameter"),
     ("cdk:cloud-assembly", "directoryName displayName"),

@@ -53,7 +53,8 @@ impl Deploy<'_> {
             Err(reason) => return Err(not_known(&reason).location(&location)),
         };
 
-        let mut body = stack_plan::with_stack_tags(&schema, body, &tags);
+        let mut body =
+            stack_plan::with_tags_for(&schema, self.engine.resource(address).as_ref(), body, &tags);
         schema::coerce(&schema, &mut body);
 
         // An update must not turn into a replacement unchecked if other stacks may use the resource, or if its data is

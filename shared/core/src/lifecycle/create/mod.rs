@@ -25,10 +25,11 @@ use crate::direct_calls::{self, Operation};
 use crate::error::Result;
 use crate::input::options::Wait;
 use crate::name::PhysicalId;
-use crate::protocol::call::{End, Request};
+use crate::protocol::call::{End, Request, hint_for_taken_name};
 use crate::protocol::recorded::put;
 use crate::provider::ProviderKind;
 use crate::run::steps::apply::ends_invocation;
+use crate::schema;
 use crate::stack_plan::identity::Described;
 use crate::stack_plan::rollback::steps::pending_delete_of;
 use crate::stack_plan::{self, Step};
@@ -246,6 +247,15 @@ impl Engine<'_> {
         // A call for one part, such as one inline policy, has no resource state of its own.
         let changed_state = if request.part.is_empty() { Some(state) } else { None };
         match self.call_provider(provider, request.clone(), changed_state).await {
+            Err(error)
+                if error.hint_text() == Some(&hint_for_taken_name(self.key(), &request.address, None)) =>
+            {
+                let properties = request.placeholders.stored(&request.body);
+                let physical_id = request
+                    .identifier
+                    .map(|identifier| schema::reference(&request.type_name, &identifier, &properties));
+                Err(error.hint(hint_for_taken_name(self.key(), &request.address, physical_id.as_deref())))
+            }
             Err(error) if self.goes_to_cloud_control(provider, &request, None, &error) => {
                 // IAM has denied the direct call, so the address is now routed to Cloud Control. The create starts
                 // over, because the checks above depend on the provider.

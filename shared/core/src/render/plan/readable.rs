@@ -146,8 +146,11 @@ fn split_user_data(difference: &Difference) -> Vec<Difference> {
     if !difference.path.ends_with("UserData") {
         return vec![difference.clone()];
     }
-    let (Some(before), Some(after)) = (decoded(&difference.before), decoded(&difference.after)) else {
-        return vec![difference.clone()];
+    let Some(before) = decoded(&difference.before) else { return vec![difference.clone()] };
+    // The new script may refer to a resource that does not exist yet.
+    let Some(after) = decoded(&difference.after) else {
+        let length = json!(format!("({})", crate::text::several(before.lines().count(), "line")));
+        return vec![Difference { before: difference.before.as_ref().map(|_| length), ..difference.clone() }];
     };
 
     let [before, after] = [&before, &after].map(|text| Vec::from_iter(text.split('\n')));

@@ -118,7 +118,9 @@ impl<'a> AssetStorages<'a> {
             let refusals = declared.inner_templates.iter().filter_map(InnerTemplate::refusal);
             Error::all(refusals.collect())
                 .map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
-            let copies = self.copies_for_inner_templates(key)?;
+        }
+        if !declared.inner_templates.is_empty() {
+            let copies = self.copies_for_inner_templates(&declared.inner_templates)?;
             files = merge(files.into_iter().chain(copies.files))?;
             images = merge_images(images.into_iter().chain(copies.images));
         }
@@ -141,33 +143,31 @@ impl<'a> AssetStorages<'a> {
         })
     }
 
-    /// Returns the assets that the inner templates of a stack name, with the destinations that CDK has given them.
-    fn copies_for_inner_templates(&self, key: &RecordKey) -> Result<Assets> {
-        let inner_templates = &self.assembly.assets_of(key)?.inner_templates;
-        let mut copies = Assets::default();
-        if inner_templates.is_empty() {
-            return Ok(copies);
-        }
-
+    /// Returns the assets that inner templates need, with the destinations that CDK has given them.
+    fn copies_for_inner_templates(&self, inner_templates: &[InnerTemplate]) -> Result<Assets> {
         let is_named =
             |asset_key: &str| inner_templates.iter().any(|template| template.keys.contains(asset_key));
+
+        let mut copies = Assets::default();
         for owner in self.assembly.config.stacks() {
+            let declared = self.assembly.assets_of(&owner)?;
             let target = DeployTarget { account: self.account, region: &owner.region };
             let unchanged = AssetRedirections::new(&[], &Keys::default(), target, None);
+            let address =
+                |bucket: &str, key: &str, region: Option<&str>| unchanged.bucket_and_key(bucket, key, region);
+
+            let files = collect(owner.stack.as_str(), &declared.manifests, &BTreeSet::new(), address);
+            let images = collect_images(&owner, &declared.manifests, &unchanged);
             // The owner of an asset that cannot be published reports that itself.
-            let Ok(Assets { files, images }) = self.collect_assets(&owner, &unchanged) else { continue };
-            copies.files.extend(
-                files
-                    .into_iter()
-                    .filter(|file| is_named(&file.key))
-                    .map(|file| File { is_copy: true, ..file }),
-            );
-            copies.images.extend(
-                images
-                    .into_iter()
-                    .filter(|image| is_named(&image.name.tag))
-                    .map(|image| Image { is_copy: true, ..image }),
-            );
+            let (Ok(mut files), Ok(mut images)) = (files, images) else { continue };
+
+            // The template of a nested stack may name any asset of its owner.
+            let needs_all =
+                files.iter().any(|file| is_named(&file.key) && declared.templates.contains(&file.path));
+            files.retain(|file| needs_all || is_named(&file.key));
+            images.retain(|image| needs_all || is_named(&image.name.tag));
+            copies.files.extend(files.into_iter().map(|file| File { is_copy: true, ..file }));
+            copies.images.extend(images.into_iter().map(|image| Image { is_copy: true, ..image }));
         }
         Ok(copies)
     }

@@ -10,7 +10,7 @@ use super::diff::reverts_manual_changes;
 use crate::address::ResourceAddress;
 use crate::direct_calls::MARK;
 use crate::error::{Code, Error, Result};
-use crate::schema::{PropertyPath, TagShape, TypeSchema, patched_property};
+use crate::schema::{PropertyPath, TagShape, TypeSchema, loosely_equal, patched_property};
 use crate::stack_plan::ownership::can_be_marked;
 use crate::state::{Record, ResourceState};
 use crate::value::MASK;
@@ -22,6 +22,33 @@ pub fn with_stack_tags(schema: &TypeSchema, mut properties: Value, tags: &Map<St
         add_missing_tags(schema, &mut properties, tags, TagLimit::Ignore);
     }
     properties
+}
+
+/// Like [`with_stack_tags`], for a resource that may exist. The tags of its stack never replace it. So if no update can
+/// change its tags, it keeps them as long as they include its own.
+pub(crate) fn with_tags_for(
+    schema: &TypeSchema,
+    existing: Option<&ResourceState>,
+    mut properties: Value,
+    stack_tags: &Map<String, Value>,
+) -> Value {
+    if let Some(state) = existing.filter(|state| *state.type_name() == schema.type_name)
+        && let Some(tagging) =
+            schema.tagging.as_ref().filter(|tagging| schema.is_create_only(&tagging.property))
+        && let [name] = tagging.property.segments()
+    {
+        let recorded = &state.properties()[name];
+        let is_recorded = |(key, own): &(&str, &Value)| {
+            tag_entries(recorded).iter().any(|(other, value)| other == key && loosely_equal(own, value))
+        };
+        if tag_entries(&properties[name]).iter().all(is_recorded) {
+            if !recorded.is_null() {
+                properties[name] = recorded.clone();
+            }
+            return properties;
+        }
+    }
+    with_stack_tags(schema, properties, stack_tags)
 }
 
 /// Adds the marks `cdkd:stack`, `cdkd:logical-id` and `cdkd:token` to the properties of a create.

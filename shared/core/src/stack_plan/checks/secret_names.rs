@@ -1,7 +1,7 @@
 //! Refuses a template that would derive a wrong name from the ARN of a secret.
 //!
 //! For `secret.secretName`, CDK splits the end of the ARN at each `-`. It joins as many parts as the name in the app has,
-//! or two if the app has none. Up to 0.3.0, cdkd put the stack before the logical id, so those names have more parts.
+//! or two if the app has none. The names from cdkd 0.3.0 and from `@cdkd/cli` have the stack before the logical id.
 
 use std::collections::BTreeMap;
 
@@ -73,12 +73,18 @@ fn selected_part<'e>(expression: &'e Value, delimiter: &str) -> Option<(&'e Valu
     Some((&split[1], select[0].as_u64()?))
 }
 
+/// CDK ends a logical id with a hash of eight hexadecimal digits.
+fn is_logical_id_of_cdk(word: &str) -> bool {
+    word.len() > 8 && word.bytes().rev().take(8).all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'F'))
+}
+
 fn refusal(arn: &str, selected_parts: u64) -> Option<Error> {
     let (_, with_suffix) =
         arn.split_once(":secret:").filter(|(start, _)| start.contains(":secretsmanager:"))?;
     let (name, _) = with_suffix.rsplit_once('-')?;
     let parts: Vec<&str> = name.split('-').collect();
-    if selected_parts != 2 || parts.len() <= 2 || !ends_with_hash(name) {
+    let is_generated = ends_with_hash(name) || parts.iter().skip(1).any(|part| is_logical_id_of_cdk(part));
+    if selected_parts != 2 || parts.len() <= 2 || !is_generated {
         return None;
     }
 
@@ -88,8 +94,9 @@ fn refusal(arn: &str, selected_parts: u64) -> Option<Error> {
          parts of a name that the app does not set"
     );
     Some(Error::new(Code::InvalidTemplate, message).detail("secret", name).hint(format!(
-        "set `secretName: '{name}'` on that secret in the app, or on the credentials that generate it, and deploy again. \
-         The secret is not replaced, and keeps its value"
+        "set `secretName: '{name}'` on that secret, and deploy again. It is not replaced, and keeps its value. If several \
+         stacks share the construct, each needs the name of its own secret. For the default credentials of a database, use \
+         `Credentials.fromUsername(USER, {{ secretName }})`"
     )))
 }
 
@@ -104,6 +111,8 @@ mod tests {
             ("shop-prod-Db1A2B-weel66e4ab", 2, true),
             ("shop-prod-Db1A2B-weel66e4ab", 4, false),
             ("Db1A2B-weel66e4ab", 2, false),
+            ("shop-prod-Db96A16774", 2, true),
+            ("Shop-Db96A16774-0123456789ab", 2, true),
             ("shop-prod-db", 2, false),
         ];
         for (name, parts, is_refused) in table {

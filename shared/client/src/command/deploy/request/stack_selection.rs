@@ -88,7 +88,7 @@ impl StackSelection {
 
         let zip = app.zip()?;
         let client = signed_in.wait().clone()?;
-        announce(&client, config, terminal);
+        announce(&client, client.region_for_input(config.region.as_deref()).as_deref(), config, terminal);
 
         if !input.options.publish_only {
             (input.commit, input.git) = checkout.unzip();

@@ -38,7 +38,7 @@ impl Details {
             let ids: Vec<String> = ids.iter().cloned().collect();
             remarks.push(format!(
                 "{key} still has old resources that an earlier deploy did not delete: {}. They stay in \
-                 AWS for now; its next deploy tries again",
+                 AWS for now; its next plan shows which of them a deploy would delete",
                 abridged(&ids, MAX_NAMES_IN_LINE, ", ")
             ));
         }

@@ -15,3 +15,4 @@ pub(super) mod owners;
 pub(super) mod readers;
 pub(super) mod snapshots;
 pub(super) mod successors;
+mod taken_names;

@@ -102,6 +102,7 @@ pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
 
     judge.verdict.refuse(plan.refusals_of_owners(external));
     judge.verdict.refuse(plan.refusals_of_losses());
+    judge.verdict.refuse(plan.refusals_of_taken_names());
     // The views (the plan as users see it) are built only if the run has an approval level, rules or alarms to check.
     if plan.guards.need_views() {
         judge.check_guards_of_changes();
