@@ -47,6 +47,7 @@ pub fn run() -> Result<()> {
     let interrupted = watch_signals()?;
     println!("\n1. Start the emulator, and install cdkd in it");
     let aws = LocalAws::start(&Options { bare: true, ..Options::default() })?;
+    aws.record_traffic("demo")?;
     let mut demo = Demo { aws, interrupted, seen: Vec::new(), checks: Checks::default() };
     demo.play()?;
     println!("\n{}.\n\n{OWN_APP}", demo.checks);

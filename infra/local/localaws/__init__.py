@@ -19,7 +19,7 @@ def install() -> None:
                    macros, made_up_attributes, ongoing, stale_secrets,
                    neptune, property_values, provisioners, quotas, rds, recent, record_sets, rest_apis,
                    rollback_triggers, rotation, runtimes, s3, security_group_rules, signatures, sns, speed, sqs, ssm,
-                   stack_outputs, stack_parameters, stack_policy, stepfunctions, sts, unknown_resources,
+                   stack_outputs, stack_parameters, stack_policy, stepfunctions, sts, traffic, unknown_resources,
                    update_refusals, validation, waits)
 
     speed.install()
@@ -97,3 +97,4 @@ def install() -> None:
     inactive_functions.install()
     async_retries.install()
     durations.install()
+    traffic.install()

@@ -101,6 +101,8 @@ class Settings:
     history_limit: int = 25_000
     #: How many bytes the input or output of a state, task or execution can have.
     state_data_limit: int = 262_144
+    #: The file to which ``traffic.py`` appends what the emulator sees, unless it is empty.
+    traffic_file: str = ""
 
     def change(self, values: dict[str, Any]) -> None:
         fields = {field.name: field for field in dataclasses.fields(self)}

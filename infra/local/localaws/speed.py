@@ -140,7 +140,7 @@ def serve(host: str, port: int) -> None:
     from ministack.app import app
     from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-    from . import direct_s3
+    from . import direct_s3, traffic
 
     class Protocol(HttpToolsProtocol):  # type: ignore[misc]
         def connection_made(self, transport: Any) -> None:
@@ -152,7 +152,8 @@ def serve(host: str, port: int) -> None:
     # Most objects live as long as the server, so frequent searches for cycles find little.
     gc.freeze()
     gc.set_threshold(50_000)
-    config = uvicorn.Config(direct_s3.before(app), host=host, port=port, http=Protocol, loop="uvloop", ws="none",
+    application = traffic.around(direct_s3.before(app))
+    config = uvicorn.Config(application, host=host, port=port, http=Protocol, loop="uvloop", ws="none",
                             log_config=None, access_log=False, server_header=False, date_header=False,
                             proxy_headers=False, timeout_keep_alive=75, timeout_graceful_shutdown=1,
                             reset_contextvars=True)

@@ -344,6 +344,8 @@ impl Api {
         )?;
         let (instructions, _) = sign(signable, &parameters)?.into_parts();
         instructions.apply_to_request_http1x(request);
+        // The emulator records only requests without a user agent, which cdkd has built by hand.
+        request.headers_mut().insert("user-agent", "cdkd-tests".try_into()?);
         Ok(())
     }
 

@@ -119,6 +119,15 @@ impl LocalAws {
         self.api.control("settings", settings)
     }
 
+    /// Lets the emulator write its traffic to `target/traffic/NAME.jsonl`, for `tests/judges`.
+    pub fn record_traffic(&self, name: &str) -> Result<()> {
+        let folder = workspace::target().join("traffic");
+        std::fs::create_dir_all(&folder).map_err(Error::at(&folder))?;
+        let path = folder.join(format!("{name}.jsonl"));
+        std::fs::write(&path, "").map_err(Error::at(&path))?;
+        self.change_settings(&json!({ "traffic_file": path }))
+    }
+
     /// Returns the types that Cloud Control reads from an emulated service. It invents what it says about the others.
     pub fn served_types(&self) -> Result<Vec<String>> {
         let answer = self.api.plain(http::Method::GET, "/_local/types", &[])?;

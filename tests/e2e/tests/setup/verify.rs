@@ -24,6 +24,7 @@ fn command(aws: &LocalAws, arguments: &[&str]) -> Command {
 #[test]
 fn the_sample_apps_live_and_leave_nothing() {
     let aws = LocalAws::start(&Options::default()).unwrap();
+    aws.record_traffic("verify-samples").unwrap();
     cdkd_build::samples::write(aws.folder()).unwrap();
     aws.api().invoke("cdkd-bootstrap", &json!({})).unwrap();
     // The emulator has no base images.
@@ -164,13 +165,14 @@ fn what_is_wrong_is_told_before_anything_is_made() {
 fn the_experiments_pass_and_what_is_left_is_named() {
     let aws = LocalAws::start(&Options::default()).unwrap();
     std::fs::create_dir(aws.folder().join("samples")).unwrap();
+    aws.record_traffic("verify-experiments").unwrap();
     // The update of the table lasts until after its deploy is cancelled.
     let slow = json!({ "operation": "UPDATE", "match": "PAY_PER_REQUEST", "mode": "delay", "delay": 6 });
     add_fault(aws.api(), &slow).unwrap();
-    let output = verify(&aws, &["--yes", "--only", "handover,cancel,restore,closed,deletes"]);
+    let output = verify(&aws, &["--yes", "--only", "handover,cancel,restore,closed,kept,deletes"]);
     let report = || std::fs::read_to_string(aws.folder().join("cdkd-verify.md")).unwrap();
-    assert!(output.status.success() && report().matches(": passed").count() == 6, "{}", report());
-    assert_eq!(report().matches(" s (modelled ").count(), 10, "two steps of each: {}", report());
+    assert!(output.status.success() && report().matches(": passed").count() == 7, "{}", report());
+    assert_eq!(report().matches(" s (modelled ").count(), 12, "two steps of each: {}", report());
 
     let template = json!({ "Resources": { "Queue": { "Type": "AWS::SQS::Queue" } } }).to_string();
     let request = [("StackName", "Left-over"), ("TemplateBody", &template)];

@@ -25,17 +25,19 @@ pub enum Experiment {
     Cancel,
     Restore,
     Closed,
+    Kept,
     Deletes,
     Release,
 }
 
 impl Experiment {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Literals,
         Self::Handover,
         Self::Cancel,
         Self::Restore,
         Self::Closed,
+        Self::Kept,
         Self::Deletes,
         Self::Release,
     ];
@@ -47,6 +49,7 @@ impl Experiment {
             Self::Cancel => "cancel",
             Self::Restore => "restore",
             Self::Closed => "closed",
+            Self::Kept => "kept",
             Self::Deletes => "deletes",
             Self::Release => "release",
         }
@@ -59,6 +62,7 @@ impl Experiment {
             Self::Cancel => "a hanging deploy is cancelled during a slow update, and rolled back",
             Self::Restore => "the state file of a sample stack is deleted and restored",
             Self::Closed => "a security group without outbound access stays closed after a rollback",
+            Self::Kept => "a rollback restores the path of a health check, which AWS would keep",
             Self::Deletes => "checks that a temporary CloudFormation stack can pass options to a delete",
             Self::Release => {
                 "an ECR repository returns to CloudFormation, and keeps a policy that the app lacks"
@@ -104,6 +108,7 @@ impl Experiment {
             Self::Cancel => cancel_hanging_deploy(bench, &self.changed_template()).await,
             Self::Restore => delete_and_restore_record(bench, &template).await,
             Self::Closed => undo_outbound_rule(bench, &self.changed_template()).await,
+            Self::Kept => undo_kept_property(bench, &self.changed_template()).await,
             Self::Deletes => delete_with_option(bench).await,
             Self::Release => Box::pin(release_repository(bench)).await,
         }
@@ -258,6 +263,19 @@ async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()
         &format!(
             "the rollback did not restore the outbound rules of the security group, which are now {after}"
         ),
+    )
+}
+
+/// Checks that the rollback of a failed deploy restores a property that the first template does not set. The template
+/// `failing` gives a target group a `HealthCheckPath`, and then creates a queue with an invalid `DelaySeconds`.
+async fn undo_kept_property(bench: &Workbench<'_>, failing: &Value) -> Result<()> {
+    let before = bench.live_properties("Targets").await?["HealthCheckPath"].take();
+    expect_error(bench.deploy(failing).await, Code::ProvisioningFailed)?;
+
+    let after = bench.live_properties("Targets").await?["HealthCheckPath"].take();
+    expect(
+        after == before,
+        &format!("the rollback left the path {after} of a health check, which was {before}"),
     )
 }
 

@@ -1,4 +1,5 @@
-//! Runs one scenario of `verify`: deploys a sample app, deploys it again unchanged, deploys a changed version, and destroys it.
+//! Runs one scenario of `verify`: deploys a sample app, deploys it again unchanged, checks it for drift, deploys a changed
+//! version, and destroys it.
 //!
 //! Each step is timed, and must end with the expected outcome. The scenario's [`ScenarioKind`] adds further checks.
 //! Start at [`ScenarioRun::run_steps`].
@@ -75,6 +76,7 @@ impl ScenarioRun<'_> {
         }
 
         self.expect_deploy("unchanged", "unchanged", &assembly).await?;
+        self.expect_no_drift().await?;
         let changed_assembly = self.upload(Version::Changed).await?;
         self.expect_deploy("change", "deployed", &changed_assembly).await?;
         if self.scenario.kind == ScenarioKind::RoutesCalled {
@@ -86,6 +88,12 @@ impl ScenarioRun<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Nobody has touched the stacks, so any drift is a value that AWS returns in a form that cdkd does not know.
+    async fn expect_no_drift(&self) -> Result<()> {
+        let input = json!({ "stacks": self.scenario.prefixed_stacks(self.prefix), "fail": true });
+        self.execute(Machine::Drift, &input).await?.output().map(drop)
     }
 
     async fn call_route(&self, route: &str) -> Result<()> {
