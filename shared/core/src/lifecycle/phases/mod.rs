@@ -137,7 +137,7 @@ impl Engine<'_> {
         }
 
         // `Engine::cancel` interrupts the work only while `is_applying` is set, so it never interrupts a rollback.
-        self.giving_up.is_applying.set(true);
+        self.begin_applying();
         let mut applied = self.apply_steps(tree, plan, options).await;
         self.giving_up.is_applying.set(false);
         self.unawaited_after_failure.take();

@@ -115,6 +115,15 @@ impl Engine<'_> {
         }
     }
 
+    /// Lets a cancellation interrupt the work from now on. One that has come already does so at once, because the apply
+    /// would otherwise give up a handler, and fail without that cause.
+    pub(crate) fn begin_applying(&self) {
+        self.giving_up.is_applying.set(true);
+        if let Some(handlers_until) = self.giving_up.handlers_until.get() {
+            self.cancel(handlers_until + HANDLER_GRACE_PERIOD);
+        }
+    }
+
     /// Marks the calls that were made until this time. Each is given up at its next poll.
     pub fn give_up_calls_made_until(&self, until: Timestamp) {
         self.giving_up.calls_until.set(Some(until));
