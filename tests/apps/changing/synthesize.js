@@ -45,6 +45,14 @@ function describeStore(construct) {
   return { address: addressOf(construct), properties };
 }
 
+/** Returns the addresses of the resources that are no stores, and whose delete may still lose data. */
+function guardedIn(stack) {
+  const types = ["AWS::Athena::WorkGroup", "AWS::CloudFormation::CustomResource", "Custom::Licence"];
+  return Object.entries(templateOf(stack).Resources ?? {})
+    .filter(([, resource]) => types.includes(resource.Type))
+    .map(([id]) => `${stack.stackName}.${id}`);
+}
+
 function describeStage(shop) {
   const { state } = shop;
   return {
@@ -55,6 +63,7 @@ function describeStage(shop) {
     api: addressOf(shop.api),
     apiStage: state.stageName,
     routes: state.routes,
+    guarded: [...Object.values(shop.stacks), ...shop.linkedStacks].flatMap(guardedIn),
     stores: Object.fromEntries(Object.entries(shop.stores).map(([role, store]) => [role, describeStore(store)])),
   };
 }

@@ -86,6 +86,8 @@ pub(crate) struct Stage {
     pub routes: Vec<String>,
     /// The resources that hold data, by what they are for.
     pub stores: BTreeMap<String, Store>,
+    /// The addresses of the work groups and of the app's own custom resources, whose deletes need consent too.
+    pub guarded: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]

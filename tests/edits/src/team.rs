@@ -227,12 +227,17 @@ impl Team {
         let release: Vec<&str> =
             ["release", "--yes"].into_iter().chain(stacks.iter().map(String::as_str)).collect();
 
-        // The first release has to create the deployment to one bucket, the notifications of another and the seed again. From then on, these
+        // The first release has to create the deployment to one bucket, the notifications of another and the app's own
+        // custom resources again. From then on, these
         // remain with CloudFormation.
         if let Err(refusal) = self.account.run(&release) {
             let hints = refusal.split("`--recreate ").skip(1).filter_map(|rest| rest.split('`').next());
             let accepted = hints
-                .filter(|path| ["Pages", "/Notifications", "Seed"].iter().any(|part| path.contains(part)))
+                .filter(|path| {
+                    ["Pages", "/Notifications", "Seed", "Welcome", "Licence"]
+                        .iter()
+                        .any(|part| path.contains(part))
+                })
                 .flat_map(|path| ["--recreate", path]);
             self.account.run(&release.iter().copied().chain(accepted).collect::<Vec<_>>())?;
         }

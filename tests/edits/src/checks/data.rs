@@ -12,7 +12,8 @@ use crate::history::Commit;
 use crate::names::Names;
 
 /// Returns the addresses of the stores that a commit may rightly lose: those that it removes, those that need a replacement, and
-/// those that it renames and changes at once, so that nothing says that they are the same.
+/// those that it renames and changes at once, so that nothing says that they are the same. The guarded resources that it
+/// removes count too.
 pub fn at_risk(earlier: &Commit, commit: &Commit) -> BTreeSet<String> {
     let stores = earlier
         .stages
@@ -24,7 +25,13 @@ pub fn at_risk(earlier: &Commit, commit: &Commit) -> BTreeSet<String> {
                 || old.address != new.address && old.properties != new.properties
         })
     });
-    risked.map(|(_, (_, store))| store.address.clone()).collect()
+
+    let guarded = |commit: &Commit| -> BTreeSet<String> {
+        commit.stages.values().flat_map(|declared| declared.guarded.clone()).collect()
+    };
+    let mut addresses = &guarded(earlier) - &guarded(commit);
+    addresses.extend(risked.map(|(_, (_, store))| store.address.clone()));
+    addresses
 }
 
 /// Returns the addresses at which a commit has a store again, while the one that was retained there still exists.
