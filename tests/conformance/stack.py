@@ -25,6 +25,8 @@ class Stack:
         request = {
             "assembly": f"s3://{bucket}/{key}",
             "parameters": {self.name: step.get("parameters", {})},
+            # CloudFormation asks for no consent.
+            "allowDataLoss": [f"{self.name}/**"],
             # Unlike CDK, the API of CloudFormation keeps earlier values only on request.
             "options": {"previousParameters": False, **step.get("options", {})},
         }

@@ -157,7 +157,7 @@ pub fn stacks_in(folder: &Path) -> cdkd_core::Result<Vec<SelectedStack>> {
     let request = |account: &str| {
         Ok::<_, Error>(Request {
             publish_only: false,
-            stacks: Vec::new(),
+            stacks: vec!["**".to_owned()],
             exclusively: false,
             region: REGION.parse()?,
             account: account.parse()?,

@@ -142,7 +142,7 @@ pub(super) struct Usage {
 /// Returns the command that deploys the assembly in a folder.
 pub(super) fn deploy_command(aws: &LocalAws, folder: &Path) -> Result<Command, String> {
     let mut command = aws.api().cdkdctl()?;
-    command.arg("deploy").arg(folder).arg("--quiet");
+    command.arg("deploy").arg(folder).args(["**", "--quiet"]);
     Ok(command)
 }
 

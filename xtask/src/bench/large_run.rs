@@ -73,7 +73,7 @@ fn measure_size(count: u32) -> Result<(Vec<Bill>, Vec<Row>), String> {
     };
     let too_many = upload(&aws, LARGE + 1, "")?;
     let began = Instant::now();
-    run("cdkd-deploy", &json!({ "assembly": too_many }), Some("InvalidInput"))?;
+    run("cdkd-deploy", &json!({ "assembly": too_many, "stacks": ["**"] }), Some("InvalidInput"))?;
     let refusal =
         Row::new(format!("{} stacks: until the refusal", LARGE + 1), began.elapsed().as_secs_f64(), "s");
 
@@ -82,12 +82,16 @@ fn measure_size(count: u32) -> Result<(Vec<Bill>, Vec<Row>), String> {
         "error": { "HandlerErrorCode": "InvalidRequest", "StatusMessage": "not today" },
     });
     api.plain(http::Method::POST, "/_local/faults", fault.to_string().as_bytes())?;
-    let app = json!({ "assembly": upload(&aws, count, "")? });
+    let app = json!({ "assembly": upload(&aws, count, "")?, "stacks": ["**"] });
     let mut bills = Vec::new();
     for (machine, input, error) in [
         ("cdkd-plan", app.clone(), None),
         ("cdkd-deploy", app, None),
-        ("cdkd-deploy", json!({ "assembly": upload(&aws, count, WRONG)? }), Some("ProvisioningFailed")),
+        (
+            "cdkd-deploy",
+            json!({ "assembly": upload(&aws, count, WRONG)?, "stacks": ["**"] }),
+            Some("ProvisioningFailed"),
+        ),
         ("cdkd-destroy", json!({ "stacks": (0..count).map(name).collect::<Value>() }), None),
     ] {
         bills.push(bill(&aws, machine, || run(machine, &input, error))?);

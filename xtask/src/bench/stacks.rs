@@ -221,7 +221,7 @@ impl Run {
 }
 
 pub(super) fn deploy(aws: &LocalAws, assembly: &str) -> Result<Run, String> {
-    execute(aws, "cdkd-deploy", &json!({"assembly": assembly}))
+    execute(aws, "cdkd-deploy", &json!({ "assembly": assembly, "stacks": ["**"] }))
 }
 
 fn destroy(aws: &LocalAws, stacks: &[&str]) -> Result<(), String> {

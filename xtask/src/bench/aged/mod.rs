@@ -190,7 +190,7 @@ impl Installation {
         let folder = self.assembly(app, version)?.display().to_string();
         let name = app_name(app);
 
-        let mut arguments = vec!["deploy", &folder];
+        let mut arguments = vec!["deploy", &folder, "**"];
         if let Some(name) = &name {
             arguments.extend(["--app-name", name]);
         }

@@ -87,7 +87,7 @@ pub fn compare_with(revision: &str) -> Result<Vec<Row>, String> {
     let mut deploy = |side: usize, stacks: usize| -> Result<f64, String> {
         let folder = changes[side].next("Api", stacks)?;
         let mut command = accounts[side].api().cdkdctl_at(&versions[side].program);
-        Ok(time(command.arg("deploy").arg(folder).arg("--quiet"))?.seconds)
+        Ok(time(command.arg("deploy").arg(folder).args(["**", "--quiet"]))?.seconds)
     };
 
     let mut rows = Vec::new();

@@ -34,6 +34,6 @@ impl Installation {
 
     pub fn deploy_seconds(&self, assembly: &Path) -> Result<f64, String> {
         let mut command = self.aws.api().cdkdctl_at(&self.program);
-        Ok(time(command.arg("deploy").arg(assembly).arg("--quiet"))?.seconds)
+        Ok(time(command.arg("deploy").arg(assembly).args(["**", "--quiet"]))?.seconds)
     }
 }

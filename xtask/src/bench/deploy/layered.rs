@@ -36,7 +36,10 @@ pub fn measure() -> Result<Vec<Row>, String> {
         let path = durations.first_deploy(&templates, Start::Early);
         let deploy = |name: &str| {
             let assembly = upload(&aws, &folder.join(format!("{name}-{app}")))?;
-            seconds_of_input(&aws, &json!({ "assembly": assembly, "noEarlyCreates": name == WHOLE }))
+            seconds_of_input(
+                &aws,
+                &json!({ "assembly": assembly, "stacks": ["**"], "noEarlyCreates": name == WHOLE }),
+            )
         };
         let (early, whole) = if path < LONG {
             (deploy(EARLY)?, deploy(WHOLE)?)

@@ -168,7 +168,9 @@ fn after_a_stop(rows: &mut Vec<Row>) -> Result<(), String> {
             resource("AWS::SSM::Parameter", json!({ "Type": "String", "Value": value.to_string() }));
         App::default().stack("Stopped", &json!({ "Parameter": parameter }), &[]).upload(&aws)
     };
-    let start = |assembly: String| api.start_execution("cdkd-deploy", &json!({ "assembly": assembly }));
+    let start = |assembly: String| {
+        api.start_execution("cdkd-deploy", &json!({ "assembly": assembly, "stacks": ["**"] }))
+    };
     if !api.wait(&start(app(0)?)?)?.succeeded() {
         return Err("the stack was not deployed".to_owned());
     }
@@ -304,7 +306,7 @@ fn deploy(aws: &LocalAws, application: &Application, suffix: &str) -> Result<f64
 
 /// Deploys an assembly, and returns the seconds that this would take in AWS.
 fn seconds_of(aws: &LocalAws, assembly: &str) -> Result<f64, String> {
-    seconds_of_input(aws, &json!({ "assembly": assembly }))
+    seconds_of_input(aws, &json!({ "assembly": assembly, "stacks": ["**"] }))
 }
 
 pub(super) fn seconds_of_input(aws: &LocalAws, input: &Value) -> Result<f64, String> {

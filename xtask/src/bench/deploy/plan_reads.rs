@@ -50,7 +50,7 @@ fn upload(aws: &LocalAws, changes: u32, change: fn(&mut Value)) -> Result<String
 
 /// Fails unless the plan has read so many resources, because it would then measure something else.
 fn seconds_of_plan(aws: &LocalAws, assembly: &str, expected_reads: u32) -> Result<f64, String> {
-    let plan = stacks::execute(aws, "cdkd-plan", &json!({ "assembly": assembly }))?;
+    let plan = stacks::execute(aws, "cdkd-plan", &json!({ "assembly": assembly, "stacks": ["**"] }))?;
 
     let reads = plan.count(|request| request.operation == "GetResource" && request.status == Some(200));
     if (reads - f64::from(expected_reads)).abs() >= 1.0 {

@@ -78,7 +78,7 @@ fn count_deploy(aws: &LocalAws, version: &Version, folder: &Path) -> Result<Coun
     let proxy = aws.fault_proxy();
     let mark = proxy.last();
     let mut deploy = aws.api().cdkdctl_at(&version.program);
-    time(deploy.arg("deploy").arg(folder).arg("--quiet").env("AWS_ENDPOINT_URL", proxy.url()))?;
+    time(deploy.arg("deploy").arg(folder).args(["**", "--quiet"]).env("AWS_ENDPOINT_URL", proxy.url()))?;
 
     let mut counts = Counts::new();
     for request in proxy.log(mark) {
