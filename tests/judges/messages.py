@@ -30,6 +30,10 @@ _AUTHORIZATION = re.compile(r"Credential=\w+/\d+/([^/]+)/([^/]+)/aws4_request, ?
 #: The models for the names with which requests are signed, where they differ.
 _MODELS = {"apigateway": ["apigateway", "apigatewayv2"], "cloudcontrolapi": ["cloudcontrol"],
            "monitoring": ["cloudwatch"], "states": ["stepfunctions"], "tagging": ["resourcegroupstaggingapi"]}
+#: Fields of the emulator's responses that the model lacks, and that cdkd names only for other purposes. The model also
+#: leaves out the `requestId` that EC2 puts into each response.
+_NOT_READ = {"cloudformation": {"ChangeSetType"}, "codebuild": {"type"}, "ec2": {"requestId"},
+             "rds": {"DBInstanceClass"}}
 _ROOT = Path(__file__).parents[2]
 
 
@@ -154,7 +158,8 @@ def findings(entry: Entry) -> Iterator[str]:
     except LookupError as error:
         yield str(error)
         return
-    name = f"{operation.service_model.service_name} {operation.name}"
+    service = operation.service_model.service_name
+    name = f"{service} {operation.name}"
 
     if not _has_right_signature(entry):
         yield f"{name}: botocore computes another signature"
@@ -167,7 +172,7 @@ def findings(entry: Entry) -> Iterator[str]:
     if shape and body and entry["status"] < 300:
         payload = shape.serialization.get("payload")
         _read_body(operation, shape.members[payload] if payload else shape, body, reader)
-        invented = sorted(set(reader.unknown) & _words_of_cdkd())
+        invented = sorted(set(reader.unknown) & _words_of_cdkd() - _NOT_READ.get(service, set()))
         yield from (f"{name}: only the emulator responds with {field}, which cdkd may read" for field in invented)
 
 

@@ -26,7 +26,12 @@ export async function judge({ role, action, resource, region, context }, entries
     resourceControlPolicies: [],
     request: { principal: arn, action, resource: { accountId, resource }, contextVariables },
   };
-  const response = await runSimulation(simulation, {});
+  let response = await runSimulation(simulation, {});
+  // iam-simulate does not know all paths of API Gateway. A policy that allows every resource allows these too.
+  if (action.startsWith("apigateway:") && response.errors?.message === "no.resource.types") {
+    simulation.request.resource.resource = "*";
+    response = await runSimulation(simulation, {});
+  }
 
   if (response.overallResult === "Allowed") return undefined;
   const verdict = response.overallResult ?? JSON.stringify(response.errors);
