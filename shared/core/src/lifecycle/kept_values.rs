@@ -11,7 +11,7 @@ use crate::protocol::recorded::{RecordedResource, put};
 use crate::provider::{Subject, choose};
 use crate::schema;
 use crate::stack_plan::changes::kept_values::{
-    PropertyUpdate, describe, is_set, kept_property_naming, newly_kept, still_kept, warning_of_kept,
+    PropertyUpdate, describe, is_set, kept_property_naming, newly_kept, still_kept, warning_of_kept, with_run,
 };
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::ResourceState;
@@ -29,14 +29,16 @@ impl Target<'_> {
             state,
             desired: &self.desired,
             is_return: self.was_deployed_before,
+            restored: self.state_to_restore,
         }
     }
 
     /// Adds the values that may outlast the update of `state` to the state `after` it. They count as kept until a read
     /// shows otherwise, so a run that dies in between claims too little.
-    pub(super) fn note_kept_values(&self, state: &ResourceState, after: &mut ResourceState) {
+    pub(super) fn note_kept_values(&self, state: &ResourceState, after: &mut ResourceState, nonce: &str) {
         let removed = self.property_update(state).values_that_may_stay();
         if !removed.is_empty() && has_model(state) {
+            let removed = removed.into_iter().map(|(name, value)| (name, with_run(value, nonce)));
             after.set_kept_values(after.kept_values().into_iter().chain(removed).collect());
         }
     }
@@ -96,11 +98,12 @@ impl Engine<'_> {
             return Ok(());
         }
 
-        let foreseen = target.property_update(before).values_that_stay();
+        let update = target.property_update(before);
+        let foreseen = if update.is_as_measured() { update.values_that_stay() } else { Map::new() };
         let mut kept = self.values_kept_since(target.address, before).await?;
         kept.retain(|name, _| !foreseen.contains_key(name));
         if !kept.is_empty() {
-            self.log.warn(target.address, warning_of_kept(target.address.as_str(), &describe(&kept)));
+            self.log.warn(target.address, warning_of_kept(target.address.as_str(), &describe(&kept), true));
         }
         Ok(())
     }
@@ -152,7 +155,7 @@ impl Engine<'_> {
             if let Some(property) = kept_property_naming(&holder, named) {
                 let warning = format!(
                     "`{}` is not deleted, because `{address}` still uses it through its {property}, which AWS keeps; \
-                     give that property another value, and the next deploy deletes it",
+                     give that property another value, or remove it in AWS, and the next deploy deletes it",
                     step.address
                 );
                 self.log.warn(&step.address, warning);

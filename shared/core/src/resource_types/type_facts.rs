@@ -418,6 +418,8 @@ pub struct DriftFacts {
     pub adds_to_documents: bool,
     /// Whether AWS returns names that people have chosen in another case.
     pub changes_case_of_names: bool,
+    /// A map in which AWS returns a switch in another spelling, such as `1` for `ON`.
+    pub respelled_switches: Option<&'static str>,
     /// Lists in which AWS returns items that are resources of their own.
     pub listed_resources: &'static [ListedResources],
     /// Takes the properties of a resource, and returns the defaults that AWS never changes by itself, such as a
@@ -438,6 +440,7 @@ impl DriftFacts {
         always_returned: Properties::Only(&[]),
         adds_to_documents: false,
         changes_case_of_names: false,
+        respelled_switches: None,
         listed_resources: &[],
         fixed_defaults: None,
         is_replaced_for_secrets: false,

@@ -80,8 +80,8 @@ pub(crate) struct OwnMetadata {
     /// deployment that the stage served before. The deployments that replace it keep that id as `"StageName":
     /// {"inherited": id}`.
     pub found_values: Field<Object>,
-    /// By property, the value that AWS keeps although the template no longer sets it, or `(not shown)` if it may be a
-    /// secret.
+    /// By property, the value that AWS keeps although the template no longer sets it. If it may be a secret,
+    /// `(not shown)` and the nonce of the run that has left it stand in its place.
     pub kept_values: Field<Object>,
     /// Set while the create has not ended.
     pub unfinished: Field<bool>,

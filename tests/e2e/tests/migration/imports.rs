@@ -133,6 +133,6 @@ fn retained_resources_with_fixed_names_are_imported_if_they_exist() {
     assert!(of_other_stack.says("belongs to Found"), "{}", of_other_stack.outcome);
     let not_retained = import(group("/found/unkept"));
     not_retained.refused("ProvisioningFailed");
-    assert!(not_retained.says("--import-existing-resources"), "{}", not_retained.outcome);
+    assert!(not_retained.says("--adopt FoundToo:Logs=/found/unkept"), "{}", not_retained.outcome);
     assert_eq!(import(retained(group("/found/unkept"))).word(), "deployed");
 }

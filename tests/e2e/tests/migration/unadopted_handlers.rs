@@ -33,6 +33,7 @@ fn relay(world: &World, stack: &str, handler: &Handler) -> String {
 #[test]
 fn an_unadopted_resource_is_updated_rolled_back_replaced_and_deleted_with_one_create() {
     let world = world_of_cloud_control();
+    world.give_up_data();
     let name = "RemainsAlive";
     let handler = Handler::new(&world, "remains-alive", |event| {
         let properties = &event["ResourceProperties"];

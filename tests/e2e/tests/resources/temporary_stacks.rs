@@ -212,20 +212,17 @@ fn a_small_database_keeps_its_quick_way_and_the_targets_of_its_proxy_can_go() {
 fn p21_a_measured_type_fails_at_once_only_if_its_patch_is_wrong() {
     let world = world();
     let name = "MeasuredType";
-    let app = |address: &str| {
-        let properties = json!({ "Scope": "REGIONAL", "IPAddressVersion": "IPV4", "Addresses": [address] });
-        Stack::with(name, &json!({ "Set": resource("AWS::WAFv2::IPSet", &properties) }))
-    };
-    world.deploy(app("10.1.0.0/16"));
+    let check = deploy_alarm(&world, name);
     let imports = world.rule(FaultRule::on("cloudformation", "CreateChangeSet").delay_before(Duration::ZERO));
 
-    // A read adds an empty description, which the schema does not allow.
-    world.deploy(app("10.2.0.0/16"));
-    assert_eq!(model(&world, name, "Set")["Addresses"], json!(["10.2.0.0/16"]));
+    // Cloud Control blames a property that the patch does not touch.
+    world.deploy(Stack::with(name, &alarm("second")));
+    check("second");
 
-    let error = json!({ "name": "ValidationException", "StatusMessage": "that is no address" });
-    world.fault(&json!({ "operation": "UPDATE", "match": "10.300", "mode": "call", "error": error }));
-    check_rolled_back(&world.try_deploy(app("10.300.0.0/16")), name);
+    world.change_settings(&json!({ "unpatchable_types": "" }));
+    let error = json!({ "name": "ValidationException", "StatusMessage": "that is no description" });
+    world.fault(&json!({ "operation": "UPDATE", "match": "ill-formed", "mode": "call", "error": error }));
+    check_rolled_back(&world.try_deploy(Stack::with(name, &alarm("ill-formed"))), name);
     assert_eq!(imports.fired(), 1);
 }
 

@@ -185,6 +185,7 @@ fn a_reference_that_a_failed_deploy_has_brought_is_still_a_change_after_a_rotati
 #[test]
 fn s24_a_secret_that_a_handler_repeats_reaches_its_users_and_goes_with_its_resource() {
     let world = world();
+    world.give_up_data();
     let name = "Repeated";
     let stores = attribute_stores(&world);
     secrets_manager(&world, "CreateSecret", &json!({ "Name": "masked/repeated", "SecretString": PASSWORD }));

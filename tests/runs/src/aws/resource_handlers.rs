@@ -11,6 +11,9 @@ use super::types::{
     CHECK, FILTER, INVALID, NAMESPACE, ROLE, ROLE_POLICY, SUBSCRIPTION, id_of, identifier_in, schema_of,
 };
 
+/// These stand for the types that only CloudFormation can update, because Cloud Control refuses what it has read.
+const UNPATCHABLE: [&str; 2] = [CHECK, FILTER];
+
 pub struct Call<'c> {
     pub operation: Operation,
     pub type_name: &'c str,
@@ -47,6 +50,16 @@ pub fn handle(cloud: &mut Cloud, actor: &Actor, call: &Call<'_>, failing: Option
     match carry_out(cloud, actor, call, timing == Some(FaultTiming::Midway)) {
         Ok(id) => Ended { identifier: Some(identifier_in(&id).to_owned()), error: fault },
         Err(Refusal::AlreadyExists) if fault.is_some() => Ended { identifier: echo, error: fault },
+        Err(Refusal::InvalidRequest)
+            if *operation == Operation::Update
+                && UNPATCHABLE.contains(type_name)
+                && !document.to_string().contains(INVALID) =>
+        {
+            let message = format!(
+                "Model validation failed (#: extraneous key [ReadBack] is not permitted): {document}"
+            );
+            Ended { identifier: echo, error: Some(("InvalidRequest".to_owned(), message)) }
+        }
         Err(refusal) => Ended { identifier: echo, error: Some(error_for(refusal, actor, document)) },
     }
 }
@@ -121,8 +134,7 @@ fn update(
 }
 
 fn check_patch(type_name: &str, model: &Value, operations: &[Value]) -> Result<(), Refusal> {
-    // These stand for the types that only CloudFormation can update.
-    if [CHECK, FILTER].contains(&type_name) {
+    if UNPATCHABLE.contains(&type_name) {
         return Err(Refusal::InvalidRequest);
     }
 

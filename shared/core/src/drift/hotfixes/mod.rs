@@ -177,7 +177,7 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
     if let Some(state) = &step.before
         && resource.part.is_empty()
     {
-        let update = PropertyUpdate { schema: &schema, state, desired, is_return: false };
+        let update = PropertyUpdate { schema: &schema, state, desired, is_return: false, restored: None };
         kept.extend(update.values_that_stay().into_iter().map(|(name, _)| name));
     }
     let mut sent: Vec<String> =

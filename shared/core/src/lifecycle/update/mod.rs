@@ -100,7 +100,7 @@ impl Engine<'_> {
         // `state` to `sent`, and `after` goes on record.
         let mut sent = target.clone();
         let mut after = target.state_after(state);
-        target.note_kept_values(state, &mut after);
+        target.note_kept_values(state, &mut after, self.nonce_of_run());
         let mut state = state.clone();
         self.merge_shared_items(&mut sent, &mut state, &mut after).await?;
 

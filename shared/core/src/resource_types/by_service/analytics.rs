@@ -120,7 +120,16 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             sent_only_if_changed: &["IcebergDestinationConfiguration"],
             ..RequestFacts::ORDINARY
         },
-        drift: DriftFacts { filled_by_aws: &["ExtendedS3DestinationConfiguration"], ..DriftFacts::ORDINARY },
+        drift: DriftFacts {
+            filled_by_aws: &[
+                "AmazonopensearchserviceDestinationConfiguration",
+                "ExtendedS3DestinationConfiguration",
+                "HttpEndpointDestinationConfiguration",
+                "RedshiftDestinationConfiguration",
+                "SplunkDestinationConfiguration",
+            ],
+            ..DriftFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {

@@ -21,6 +21,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         update: UpdateFacts {
             replaced_because: Some(changed_key),
             intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+            only_grows: &["WarmThroughput"],
             ..UpdateFacts::ORDINARY
         },
         ..ORDINARY
@@ -38,6 +39,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         update: UpdateFacts {
             replaced_because: Some(changed_key),
             intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+            only_grows: &["WarmThroughput"],
             ..UpdateFacts::ORDINARY
         },
         drift: DriftFacts { changed_by_aws: &["ProvisionedThroughput"], ..DriftFacts::ORDINARY },

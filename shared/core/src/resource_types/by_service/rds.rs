@@ -94,6 +94,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::RDS::DBClusterParameterGroup",
+        drift: DriftFacts { respelled_switches: Some("Parameters"), ..DriftFacts::ORDINARY },
         names: NameFacts {
             naming: Naming::LowerCase("DBClusterParameterGroupName", 255),
             ..NameFacts::ORDINARY
@@ -128,6 +129,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::RDS::DBParameterGroup",
+        drift: DriftFacts { respelled_switches: Some("Parameters"), ..DriftFacts::ORDINARY },
         names: NameFacts { naming: Naming::LowerCase("DBParameterGroupName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },

@@ -17,7 +17,7 @@ use crate::direct_calls::{EGRESS, is_default_rule};
 use crate::json;
 use crate::resource_types::{facts, fixed_defaults, is_stateless};
 use crate::schema::{self, PropertyPath, Removal, Reset, TypeSchema};
-use crate::stack_plan::live::compare::{Difference, compare, is_nothing};
+use crate::stack_plan::live::compare::{Difference, Differences, compare, is_nothing};
 use crate::stack_plan::live::shown::{HIDDEN, shown};
 use crate::stack_plan::{Operation, Step};
 use crate::state::ResourceState;
@@ -31,6 +31,8 @@ pub(crate) struct PropertyUpdate<'u> {
     pub desired: &'u Value,
     /// Whether the desired properties have been deployed before, as in a rollback.
     pub is_return: bool,
+    /// In the rollback of a failed deploy, the state before that deploy.
+    pub restored: Option<&'u ResourceState>,
 }
 
 impl PropertyUpdate<'_> {
@@ -56,6 +58,10 @@ impl PropertyUpdate<'_> {
     /// stored. Returns `None` if there is no value, or if the usual reset brings it back.
     pub fn value_to_record(&self, name: &str, live: &Value) -> Option<Value> {
         let value = live.get(name).filter(|value| !value.is_null())?;
+        // An earlier deploy has left this value behind, so a return to it would restore nothing.
+        if still_kept(self.schema, self.state, live).contains_key(name) {
+            return None;
+        }
 
         // Of the outbound rules of a security group, only the default ones are noted. The update leaves all others alone.
         if self.is_egress(name) {
@@ -119,6 +125,12 @@ impl PropertyUpdate<'_> {
         kept
     }
 
+    /// Whether the update only removes one property, as the measurements did. Another change may clear a value, as a
+    /// listener loses its certificates with its protocol.
+    pub fn is_as_measured(&self) -> bool {
+        schema::changed(&self.schema.type_name, self.state.properties(), self.desired).len() == 1
+    }
+
     /// Returns the properties whose removal AWS is known to refuse.
     fn refused_removals(&self) -> Vec<String> {
         let mut names: Vec<String> = self.removed().into_iter().map(|(name, _)| name).collect();
@@ -140,7 +152,8 @@ impl PropertyUpdate<'_> {
 
     /// Returns the found value to which a property returns. It is [`HIDDEN`] only in a return.
     fn found_value(&self, name: &str) -> Option<Value> {
-        let found = self.state.found_values().shift_remove(name)?;
+        let kept_before_run = || self.restored?.kept_values().shift_remove(name).map(without_run);
+        let found = self.state.found_values().shift_remove(name).or_else(kept_before_run)?;
         if self.is_return {
             return Some(found);
         }
@@ -230,6 +243,15 @@ pub(crate) fn is_set(properties: &Value, name: &str) -> bool {
     properties.get(name).is_some_and(|value| *value != json!([]))
 }
 
+/// Marks a hidden value with the run that has left it, so that it differs from one that an earlier run has left.
+pub(crate) fn with_run(value: Value, nonce: &str) -> Value {
+    if value == HIDDEN { format!("{HIDDEN} {nonce}").into() } else { value }
+}
+
+fn without_run(value: Value) -> Value {
+    if value.as_str().is_some_and(|text| text.starts_with(HIDDEN)) { HIDDEN.into() } else { value }
+}
+
 /// Returns the kept values of a resource that its `live` model still has.
 pub(crate) fn still_kept(schema: &TypeSchema, state: &ResourceState, live: &Value) -> Map<String, Value> {
     let mut kept = state.kept_values();
@@ -238,8 +260,8 @@ pub(crate) fn still_kept(schema: &TypeSchema, state: &ResourceState, live: &Valu
         // The comparison takes a member that AWS does not return for unchanged.
         let is_another_object =
             value.as_object().is_some_and(|members| members.keys().all(|key| live_value.get(key).is_none()));
-        let differences = compare(schema, &json!({ name: value }), None, live);
-        !is_nothing(live_value) && !is_another_object && differences.deployed.is_empty()
+        let differences = compare(schema, &json!({ name: without_run(value.clone()) }), None, live);
+        !is_nothing(live_value) && !is_another_object && differences == Differences::default()
     });
     kept
 }
@@ -248,7 +270,8 @@ pub(crate) fn still_kept(schema: &TypeSchema, state: &ResourceState, live: &Valu
 pub fn kept_in_model(state: &ResourceState, live: &Value) -> Vec<Difference> {
     let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let kept = still_kept(&schema, state, live).into_iter();
-    kept.map(|(property, value)| Difference { property, before: None, now: Some(value) }).collect()
+    kept.map(|(property, value)| Difference { property, before: None, now: Some(without_run(value)) })
+        .collect()
 }
 
 /// Returns a property of `holder` whose kept value has the id or an ARN of another resource.
@@ -281,16 +304,17 @@ pub(crate) fn newly_kept(before: &ResourceState, current: &ResourceState) -> Map
 /// Lists properties with their values, such as `Port (5433), MultiAZ (true)`.
 pub(crate) fn describe(kept: &Map<String, Value>) -> String {
     let described = kept.iter().map(|(name, value)| match json::scalar(value) {
-        Some(text) if text == HIDDEN => format!("{name} {HIDDEN}"),
+        Some(text) if text.starts_with(HIDDEN) => format!("{name} {HIDDEN}"),
         Some(text) => format!("{name} ({text})"),
         None => format!("{name} ({value})"),
     });
     described.collect::<Vec<_>>().join(", ")
 }
 
-pub(crate) fn warning_of_kept(resource: &str, properties: &str) -> String {
+pub(crate) fn warning_of_kept(resource: &str, properties: &str, is_certain: bool) -> String {
+    let keeps = if is_certain { "keeps" } else { "may keep" };
     format!(
-        "`{resource}` keeps its current {properties}: the template no longer sets a value, but an update \
+        "`{resource}` {keeps} its current {properties}: the template no longer sets a value, but an update \
          cannot reset it safely; set the value that you want explicitly"
     )
 }
@@ -302,12 +326,18 @@ pub(crate) fn warnings(step: &Step, is_rollback: bool) -> Vec<String> {
     }
     let Some(state) = &step.before else { return Vec::new() };
     let Some(schema) = schema::lookup(&step.type_name) else { return Vec::new() };
-    let update = PropertyUpdate { schema: &schema, state, desired: &step.desired, is_return: is_rollback };
+    let update = PropertyUpdate {
+        schema: &schema,
+        state,
+        desired: &step.desired,
+        is_return: is_rollback,
+        restored: None,
+    };
 
     let mut warnings = Vec::new();
     let kept = update.values_that_stay();
     if !kept.is_empty() {
-        warnings.push(warning_of_kept(step.id.as_str(), &describe(&kept)));
+        warnings.push(warning_of_kept(step.id.as_str(), &describe(&kept), update.is_as_measured()));
     }
     for name in update.refused_removals() {
         warnings.push(format!(

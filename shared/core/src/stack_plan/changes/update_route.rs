@@ -207,7 +207,7 @@ pub(crate) fn warnings(step: &Step) -> Vec<String> {
 
     let kept = irremovable(&schema, state.properties(), &step.desired);
     if !kept.is_empty() {
-        warnings.push(warning_of_kept(step.id.as_str(), &kept.join(", ")));
+        warnings.push(warning_of_kept(step.id.as_str(), &kept.join(", "), true));
     }
     warnings
 }

@@ -88,6 +88,8 @@ pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user
         "Tier" => deployed == "Intelligent-Tiering",
         // Cognito adds a prefix to the custom attributes of a user pool.
         "Name" => live.strip_prefix("custom:") == Some(deployed),
+        // Systems Manager returns each document as JSON.
+        "DocumentFormat" => live == "JSON",
         "IpProtocol" => PROTOCOLS.contains(&(deployed, live)),
         "AuthMechanism" | "PluginName" => deployed.replace('-', "_") == live,
         "DestinationPortRange" | "SourcePortRange" => deployed == format!("{live}-{live}"),
@@ -112,9 +114,18 @@ fn network(block: &str) -> Option<(bool, u128, u32)> {
     Some((address.is_ipv4(), bits.unbounded_shr(width.checked_sub(length)?), length))
 }
 
-/// AWS may change the case of a text, end a domain name with a dot, and end a path with a slash.
+/// Whether two parameters of a database are both on, or both off.
+pub(super) fn is_same_switch(deployed: &Value, live: &Value) -> bool {
+    let is_one_of = |value: &Value, words: &[&str]| {
+        json::scalar(value).is_some_and(|text| words.contains(&text.to_lowercase().as_str()))
+    };
+    let spellings = [["1", "on", "true"], ["0", "off", "false"]];
+    spellings.iter().any(|words| is_one_of(deployed, words) && is_one_of(live, words))
+}
+
+/// AWS may change the case of a text, end a domain name with a dot and escape its wildcard, and end a path with a slash.
 fn normalized(text: &str) -> String {
-    text.trim_end_matches(['.', '/']).to_lowercase()
+    text.trim_end_matches(['.', '/']).replace(r"\052", "*").to_lowercase()
 }
 
 /// Whether a version starts with `beginning`. A template may ask for `8.0` and get `8.0.35`.

@@ -29,8 +29,11 @@ fn growing_property(type_name: &ResourceType, operation: &Value) -> Option<Strin
     facts(type_name).update.only_grows.contains(&name.as_str()).then_some(name)
 }
 
-/// Compares two versions number by number. The first pair that differs decides.
+/// Compares two versions number by number. The first pair that differs decides. An object is lower if a member is.
 fn is_lower(new: &Value, old: &Value) -> bool {
+    if let Some(members) = new.as_object() {
+        return members.iter().any(|(name, value)| is_lower(value, &old[name]));
+    }
     for (new_number, old_number) in numbers(new).into_iter().zip(numbers(old)) {
         if new_number != old_number {
             return new_number < old_number;

@@ -119,6 +119,8 @@ fn a_value_that_cannot_be_restored_fails_the_rollback_and_keeps_what_it_names() 
     let key = model(&world, name, "Machine")["EncryptionConfiguration"]["KmsKeyId"].clone();
     assert_eq!(state_of_key(&key), "Enabled");
 
+    // The retry sets the value again, which must not make it look like the one that AWS had before.
+    world.deploy(Stack::with(name, &encrypted_machine(Some("Key"))));
     let result = world.result(&world.deploy(Stack::with(name, &encrypted_machine(None))));
     assert!(result["warnings"].to_string().contains("`Key` is not deleted"), "{result}");
     assert_eq!(state_of_key(&key), "Enabled");
@@ -142,6 +144,25 @@ fn a_requested_rollback_that_leaves_a_value_fails_with_its_name() {
     run(world.aws.api(), &["rollback", name, "--yes"]).refuses("keeps its EncryptionConfiguration");
     assert_eq!(model(&world, name, "Version")["Value"], "first");
     assert_eq!(world.deploy(app("first", None)).word(), "unchanged");
+}
+
+#[test]
+fn a_rollback_tells_one_hidden_value_from_another() {
+    let world = world();
+    let name = "KeptText";
+    let api = |more: Value| {
+        with("AWS::ApiGatewayV2::Api", json!({ "Name": "kept", "ProtocolType": "HTTP" }), &more)
+    };
+    world.deploy(Stack::with(name, &json!({ "Api": api(json!({ "Description": "first" })) })));
+    world.deploy(Stack::with(name, &json!({ "Api": api(json!({})) })));
+
+    let mut last = setting(&json!("the last of KeptText"));
+    last["DependsOn"] = json!("Api");
+    world.fail(PARAMETER, "CREATE", "the last of KeptText");
+    let failing = json!({ "Api": api(json!({ "Description": "second" })), "Last": last });
+
+    assert_eq!(world.try_deploy(Stack::with(name, &failing)).outcomes(), ["KeptText failed"]);
+    assert_eq!(model(&world, name, "Api")["Description"], "second");
 }
 
 #[test]

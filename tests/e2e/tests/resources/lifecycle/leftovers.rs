@@ -285,6 +285,7 @@ fn a_producer_deletes_what_only_a_custom_leftover_imports() {
 #[test]
 fn a_custom_resource_that_returns_to_a_pending_id_is_no_leftover() {
     let world = world();
+    world.give_up_data();
     let handler = Handler::new(&world, "returns-to-id", |event| {
         let status = if event["RequestType"] == "Delete" { "FAILED" } else { "SUCCESS" };
         Some(success(

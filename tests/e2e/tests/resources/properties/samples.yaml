@@ -409,7 +409,7 @@ types:
       - [sns, GetTopicAttributes, {TopicArn: <TopicArn>}]
       - [sns, ListTagsForResource, {ResourceArn: <TopicArn>}]
     generated: [TopicArn]
-    ignored: [/ContentBasedDeduplication=false]
+    ignored: [/ContentBasedDeduplication=false, /FifoThroughputScope=Topic]
     properties:
       ArchivePolicy: {with: {FifoTopic: true}, values: [{MessageRetentionPeriod: 1}, {MessageRetentionPeriod: 2}]}
       ContentBasedDeduplication: {with: {FifoTopic: true}, values: [false, true]}
@@ -445,12 +445,16 @@ types:
     ignored: [Timestamp=, /ContentBasedDeduplication=false, /deadLetterTargetArn=]
     properties:
       ContentBasedDeduplication: {with: {FifoQueue: true}, values: [false, true]}
-      DeduplicationScope: {with: {FifoQueue: true}, values: [queue, messageGroup]}
+      DeduplicationScope:
+        with: {FifoQueue: true}
+        values: [queue, messageGroup]
+        stays: AWS keeps it, and a reset could lower the throughput of the queue.
       DelaySeconds: [1, 2]
       FifoQueue: [false, true]
       FifoThroughputLimit:
         with: {FifoQueue: true, DeduplicationScope: messageGroup}
         values: [perQueue, perMessageGroupId]
+        stays: AWS keeps it, and a reset could lower the throughput of the queue.
       KmsDataKeyReusePeriodSeconds: {with: {KmsMasterKeyId: {Ref: KeyA}}, values: [60, 120]}
       KmsMasterKeyId: *keys
       MaximumMessageSize: [1024, 2048]

@@ -9,7 +9,7 @@ const TARGETS: &str = "AWS::ElasticLoadBalancingV2::TargetGroup";
 fn updated(type_name: &str, live: &Value, desired: &Value) -> ResourceState {
     let schema = schema::lookup(type_name).unwrap();
     let mut state = ResourceState::new(type_name, "id");
-    let update = PropertyUpdate { schema: &schema, state: &state, desired, is_return: false };
+    let update = PropertyUpdate { schema: &schema, state: &state, desired, is_return: false, restored: None };
 
     let names = update.properties_to_read().into_iter();
     let found = names.filter_map(|name| Some((name.clone(), update.value_to_record(&name, live)?))).collect();
@@ -21,7 +21,7 @@ fn updated(type_name: &str, live: &Value, desired: &Value) -> ResourceState {
 /// Returns the values that an update without properties sends, and those that may stay.
 fn emptied(state: &ResourceState, is_return: bool) -> (Value, Value) {
     let schema = schema::lookup(state.type_name()).unwrap();
-    let update = PropertyUpdate { schema: &schema, state, desired: &json!({}), is_return };
+    let update = PropertyUpdate { schema: &schema, state, desired: &json!({}), is_return, restored: None };
     let mut operations = patch(&schema, state.properties(), update.desired);
     update.adjust(&mut operations);
 
@@ -95,4 +95,15 @@ fn a_kept_value_lasts_while_aws_has_it_and_names_whole_ids() {
     let names = |id| kept_property_naming(&database, &ResourceState::new("AWS::RDS::DBParameterGroup", id));
     assert_eq!(names("tuned-1").as_deref(), Some("DBParameterGroupName"));
     assert_eq!(names("1"), None);
+}
+
+#[test]
+fn a_client_gets_the_defaults_of_its_tokens_together_with_their_units() {
+    let in_minutes =
+        json!({ "RefreshTokenValidity": 10080, "TokenValidityUnits": { "RefreshToken": "minutes" } });
+    let state = updated("AWS::Cognito::UserPoolClient", &json!({ "RefreshTokenValidity": 30 }), &in_minutes);
+
+    let (sent, _) = emptied(&state, false);
+    assert_eq!(sent["RefreshTokenValidity"], 30);
+    assert_eq!(sent["TokenValidityUnits"]["RefreshToken"], "days");
 }

@@ -39,6 +39,31 @@ fn the_mark_of_a_create_in_a_description_is_no_change() {
 }
 
 #[test]
+fn what_aws_respells_is_no_drift_and_another_value_is() {
+    let switch = |value: &str| json!({ "Parameters": { "slow_query_log": value } });
+    let record = |name: &str| json!({ "Name": name });
+    let statement = |more: Value| {
+        let mut statement = json!({ "Effect": "Allow", "Action": "events:PutEvents" });
+        statement.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        json!({ "StatementId": "Shop", "Statement": statement })
+    };
+
+    for (type_name, deployed, same, other) in [
+        ("AWS::RDS::DBParameterGroup", switch("ON"), switch("1"), switch("0")),
+        ("AWS::Route53::RecordSet", record("*.shop.com"), record(r"\052.shop.com."), record("a.shop.com.")),
+        (
+            "AWS::Events::EventBusPolicy",
+            statement(json!({})),
+            statement(json!({ "Sid": "Shop" })),
+            statement(json!({ "Action": "events:*" })),
+        ),
+    ] {
+        assert_eq!(first_check(type_name, &deployed, &same)[0], [""; 0]);
+        assert_eq!(first_check(type_name, &deployed, &other)[0].len(), 1, "{type_name}");
+    }
+}
+
+#[test]
 fn drift_hides_no_change_of_a_property_with_a_longer_name() {
     let schema = lookup("AWS::SQS::Queue").unwrap();
     let deployed = json!({"RedrivePolicy": {"max": 1}});

@@ -10,7 +10,7 @@ use crate::json::scalar;
 use crate::resource_types::facts;
 use crate::schema::TypeSchema;
 use crate::stack_plan::live::policies::{DEFAULT_VERSION, is_for_log_delivery, with_canonical_users};
-use crate::stack_plan::live::same::{is_same_scalar, parse_embedded_json};
+use crate::stack_plan::live::same::{is_same_scalar, is_same_switch, parse_embedded_json};
 use crate::stack_plan::live::shown::{HIDDEN, is_user_defined, shown};
 use crate::value::MASK;
 
@@ -117,6 +117,12 @@ impl Comparison<'_> {
             return false;
         }
 
+        if facts(&self.schema.type_name).drift.respelled_switches == Some(location.top())
+            && is_same_switch(before, now)
+        {
+            return true;
+        }
+
         // The item of a list goes by the name of its list.
         let member_name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
         is_same_scalar(member_name, before, now, is_user_defined(self.schema, &location.path))
@@ -176,7 +182,8 @@ impl Comparison<'_> {
         for (name, value) in now {
             let is_added = self.member(before, name).is_none();
             let is_default_of_policy = name == "Version" && value == DEFAULT_VERSION;
-            if is_added && !is_default_of_policy {
+            let is_id_of_statement = name == "Sid" && *value == self.deployed["StatementId"];
+            if is_added && !is_default_of_policy && !is_id_of_statement {
                 self.report_if_relevant(&location.member(name), None, Some(value), differences_found);
             }
         }
