@@ -26,7 +26,7 @@ class Stack:
             "assembly": f"s3://{bucket}/{key}",
             "parameters": {self.name: step.get("parameters", {})},
             # CloudFormation asks for no consent.
-            "allowDataLoss": [f"{self.name}/**"],
+            "allowDataLoss": ["**"],
             # Unlike CDK, the API of CloudFormation keeps earlier values only on request.
             "options": {"previousParameters": False, **step.get("options", {})},
         }
