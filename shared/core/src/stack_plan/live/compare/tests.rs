@@ -41,7 +41,7 @@ fn the_mark_of_a_create_in_a_description_is_no_change() {
 #[test]
 fn what_aws_respells_is_no_drift_and_another_value_is() {
     let switch = |value: &str| json!({ "Parameters": { "slow_query_log": value } });
-    let record = |name: &str| json!({ "Name": name });
+    let record = |name: &str| json!({ "AliasTarget": { "DNSName": name } });
     let statement = |more: Value| {
         let mut statement = json!({ "Effect": "Allow", "Action": "events:PutEvents" });
         statement.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
