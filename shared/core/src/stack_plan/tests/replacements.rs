@@ -15,8 +15,9 @@ fn p6_a_replacement_reaches_what_refers_to_it_and_an_update_makes_it_look_again(
     assert_eq!(updated.steps(), ["update Queue (DelaySeconds)"], "an update never changes a name");
     // It may change another attribute. The topic is then checked again when the value is known.
     let mut queue = queue;
-    queue.set_attributes([("KmsMasterKeyId".to_owned(), json!("q"))].into_iter().collect());
+    queue.set_attributes([("KmsMasterKeyId".to_owned(), json!("key"))].into_iter().collect());
     updated.record.put_resource(&"Queue".into(), queue);
+    updated.record.put_resource(&"Topic".into(), deployed("key").1);
     updated.template["Resources"]["Topic"]["Properties"]["DisplayName"] =
         json!({"Fn::GetAtt": ["Queue", "KmsMasterKeyId"]});
     assert_eq!(updated.steps(), ["update Queue (DelaySeconds)", "check Topic"]);
