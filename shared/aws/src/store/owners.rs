@@ -4,6 +4,8 @@
 //! `check_unowned` asks CloudFormation, and then reads all of cdkd's state records in the resource's region. For
 //! retained resources, `resolve` also calls the first half alone, `check_not_in_cloudformation`.
 
+use std::collections::BTreeMap;
+
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
 use cdkd_core::schema::is_expanded;
@@ -60,6 +62,7 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
     if wanted.is_empty() {
         return Ok(());
     }
+    check_wanted_once(wanted)?;
     check_not_in_cloudformation(invocation, wanted).await?;
 
     let regions: Vec<_> = wanted.iter().map(|wanted_resource| &wanted_resource.key.region).collect();
@@ -73,6 +76,21 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
         let Some(loaded) = loaded else { continue };
         check_current_resources(&key, &loaded.record, wanted)?;
         check_pending_deletes(&key, &loaded.record, wanted)?;
+    }
+    Ok(())
+}
+
+/// Fails if the run wants one resource at two addresses. No record has either of them yet.
+fn check_wanted_once(wanted: &[Wanted]) -> Result<()> {
+    let mut claims = BTreeMap::new();
+    for resource in wanted.iter().filter(|resource| !is_expanded(&resource.type_name)) {
+        let identity = (&resource.key.region, kind_of(&resource.type_name), &resource.physical_id);
+        let first = claims.entry(identity).or_insert(resource);
+        if first.key != resource.key || first.address != resource.address {
+            let owner = format!("{}, which adopts it in the same run as `{}`", first.key, first.address);
+            let hint = "keep the resource in one stack, and let the others refer to it";
+            return Err(already_owned_error(resource, &owner, hint));
+        }
     }
     Ok(())
 }

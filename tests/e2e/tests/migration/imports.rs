@@ -1,12 +1,14 @@
 //! Resources that a deploy imports, and that differ from the app or have companions.
 
-use cdkd_e2e::{Handler, PARAMETER, QUEUE, Stack, success, world, world_of_cloud_control};
+use cdkd_e2e::{App, Handler, PARAMETER, QUEUE, Stack, World, success, world, world_of_cloud_control};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
 use crate::command_line::command::{command_in, folder, run, text};
+use crate::ownership::new_owners::import_into_cloudformation;
 use crate::resources::lifecycle::resources::{resource, table};
 use crate::resources::neighbours::last_after;
+use crate::rollbacks::restored::retained;
 
 #[test]
 fn an_imported_table_gets_the_stream_that_it_lacks() {
@@ -96,10 +98,6 @@ fn a_table_on_demand_that_is_imported_as_a_provisioned_one_gets_its_capacity() {
 fn retained_resources_with_fixed_names_are_imported_if_they_exist() {
     let world = world();
     let api = world.aws.api();
-    let retained = |mut resource: Value| {
-        resource["DeletionPolicy"] = json!("Retain");
-        resource
-    };
     let group = |name: &str| resource("AWS::Logs::LogGroup", &json!({ "LogGroupName": name }));
     let mut orders = table("id");
     orders["Properties"]["TableName"] = json!("found-orders");
@@ -135,4 +133,52 @@ fn retained_resources_with_fixed_names_are_imported_if_they_exist() {
     not_retained.refused("ProvisioningFailed");
     assert!(not_retained.says("--adopt FoundToo:Logs=/found/unkept"), "{}", not_retained.outcome);
     assert_eq!(import(retained(group("/found/unkept"))).word(), "deployed");
+}
+
+/// Creates a table outside of any stack, and returns it as the resource of a template.
+fn existing_table(world: &World, name: &str) -> Value {
+    let mut orders = retained(table("id"));
+    orders["Properties"]["TableName"] = json!(name);
+    world.aws.api().json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
+    orders
+}
+
+#[test]
+fn a_table_of_cloudformation_is_not_imported_if_a_log_group_has_its_name() {
+    let world = world();
+    let name = "namesake";
+    world.aws.api().json(Json::Logs, "CreateLogGroup", &json!({ "logGroupName": name })).unwrap();
+    let group = resource("AWS::Logs::LogGroup", &json!({ "LogGroupName": name }));
+    import_into_cloudformation(&world, "NamesakeLogs", group, "LogGroupName");
+    let orders = existing_table(&world, name);
+    let import = |options: Value| {
+        world.deploy_with(
+            Stack::with("Namesake", &json!({ "Orders": orders })),
+            json!({ "importExistingResources": true, "options": options }),
+        )
+    };
+
+    // The log group alone does not stand in the way.
+    import(json!({ "dryRun": true })).output();
+
+    import_into_cloudformation(&world, "NamesakeTable", orders.clone(), "TableName");
+    let refused = import(json!({}));
+    refused.refused("CannotAdopt");
+    assert!(refused.says("the CloudFormation stack `NamesakeTable`"), "{}", refused.outcome);
+}
+
+#[test]
+fn two_stacks_of_a_run_do_not_import_the_same_table() {
+    let world = world();
+    let resources = json!({ "Orders": existing_table(&world, "wanted-twice") });
+    let app = || App::from([Stack::with("WantsFirst", &resources), Stack::with("WantsToo", &resources)]);
+    let id = json!({ "Orders": "wanted-twice" });
+
+    for input in
+        [json!({ "importExistingResources": true }), json!({ "adopt": { "WantsFirst": id, "WantsToo": id } })]
+    {
+        let refused = world.deploy_with(app(), input);
+        refused.refused("CannotAdopt");
+        assert!(refused.says("in the same run"), "{}", refused.outcome);
+    }
 }

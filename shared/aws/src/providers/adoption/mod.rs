@@ -21,15 +21,14 @@ pub mod unadopted;
 mod update;
 
 use aws_sdk_cloudformation::Client;
-use aws_sdk_cloudformation::types::{
-    Parameter, Stack, StackResource, StackResourceSummary, StackStatus, TemplateStage,
-};
+use aws_sdk_cloudformation::types::{Parameter, Stack, StackResourceSummary, StackStatus, TemplateStage};
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::json::to_utf8;
 use cdkd_core::name::{ExportName, PhysicalId, RecordKey, Region, ResourceType};
 use cdkd_core::references::proxy::{Proxy, ProxyOutput, is_proxy};
+use cdkd_core::stack_plan::identity::kind_of;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::APPLICATION;
 use cdkd_core::template::for_cloudformation::{is_being_adopted, macros, pins};
@@ -113,21 +112,39 @@ impl CloudFormation {
         physical_id: &PhysicalId,
     ) -> Result<Option<String>> {
         let client = self.client(region);
-        match client.describe_stack_resources().physical_resource_id(physical_id).send().await {
-            Ok(response) => {
-                let mut resources = response.stack_resources.unwrap_or_default().into_iter();
-                // Resources of other types may have the same name.
-                let is_this_resource = |resource: &StackResource| {
-                    resource.physical_resource_id() == Some(physical_id)
-                        && resource.resource_type() == Some(type_name)
-                };
-                Ok(resources.find(is_this_resource).and_then(|resource| resource.stack_name))
-            }
-            Err(error) if is_missing(&Failure::from_sdk(&error)) => Ok(None),
-            Err(error) => {
-                Err(sdk_error(&error, &format!("ask CloudFormation which stack owns `{physical_id}`")))
+        let action = format!("ask CloudFormation which stack owns `{physical_id}`");
+        let is_this_resource = |its_type: Option<&str>, its_id: Option<&str>| {
+            its_id == Some(physical_id)
+                && its_type.is_some_and(|its_type| kind_of(&its_type.into()) == kind_of(type_name))
+        };
+
+        let named = match client.describe_stack_resources().physical_resource_id(physical_id).send().await {
+            Ok(response) => response.stack_resources.unwrap_or_default(),
+            Err(error) if is_missing(&Failure::from_sdk(&error)) => return Ok(None),
+            Err(error) => return Err(sdk_error(&error, &action)),
+        };
+        let mut named = named.into_iter();
+        if let Some(resource) =
+            named.find(|resource| is_this_resource(resource.resource_type(), resource.physical_resource_id()))
+        {
+            return Ok(resource.stack_name);
+        }
+
+        // CloudFormation names only one resource for an id, and this time it was one of another type, such as a log
+        // group with the name of a table. The resource itself may still be in any stack.
+        let stacks = client.describe_stacks().into_paginator().items().send().try_collect().await;
+        for stack in stacks.map_err(|error| sdk_error(&error, &action))? {
+            let request = client.list_stack_resources().set_stack_name(stack.stack_id);
+            let resources = request.into_paginator().items().send().try_collect().await;
+            let resources = resources.map_err(|error| sdk_error(&error, &action))?;
+            if resources
+                .iter()
+                .any(|resource| is_this_resource(resource.resource_type(), resource.physical_resource_id()))
+            {
+                return Ok(stack.stack_name);
             }
         }
+        Ok(None)
     }
 }
 
