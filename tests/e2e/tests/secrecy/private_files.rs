@@ -55,11 +55,11 @@ fn the_outputs_file_has_the_credentials_that_the_resources_get() {
         let mut command = world.aws.api().cdkdctl().unwrap();
         command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
         let said = Said::by_running(command.args(["deploy", text(&app), "--outputs-file", text(&file)]));
-        let printed = said.progress.clone() + &said.shows(name);
-        (printed, fs::read_to_string(&file).unwrap().parse::<Value>().unwrap()[name].take())
+        (said, fs::read_to_string(&file).unwrap().parse::<Value>().unwrap()[name].take())
     };
 
-    let (printed, written) = deploy();
+    let (said, written) = deploy();
+    let printed = said.progress.clone() + &said.shows(name);
     for (output, _) in &credentials {
         let live = value(&world, name, output);
         assert_eq!(written[output], live, "{printed}");
@@ -67,15 +67,13 @@ fn the_outputs_file_has_the_credentials_that_the_resources_get() {
     }
     assert_eq!(written["Own"], own_reference);
     assert_eq!(mode(&file), 0o600);
-    assert!(!printed.contains("lacks the value"), "{printed}");
 
     let denial = FaultRule::on("secretsmanager", "GetSecretValue").body("cdkd-attributes/");
     let _denied = world.rule(denial.answer(400, "AccessDeniedException", "you may not"));
-    let (printed, _) = deploy();
-    assert!(
-        printed.contains("lacks the value of the output `OfHandler`") && printed.contains("you may not"),
-        "{printed}"
-    );
+    let (said, written) = deploy();
+    let printed = said.refuses("the output `OfHandler`");
+    assert!(printed.contains("you may not"), "{printed}");
+    assert_eq!((written.get("OfHandler"), &written["Own"]), (None, &json!(own_reference)));
 }
 
 #[test]

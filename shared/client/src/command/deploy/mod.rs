@@ -198,7 +198,7 @@ impl Deploy {
 
         // The file is written even if the deploy has failed. A failure to write it is reported last.
         let outputs_file_result = match self.outputs_file() {
-            Some(file) => outputs_file::write(file, ended.view.clone(), &request, terminal).await,
+            Some(file) => outputs_file::write(file, ended.view.clone(), &request).await,
             None => Ok(()),
         };
         if let Some(error) = ended.error {

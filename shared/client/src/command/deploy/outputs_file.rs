@@ -5,7 +5,8 @@
 
 use std::path::Path;
 
-use cdkd_client::{Client, Result};
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::render::result::ResultView;
 use cdkd_core::secrets::attribute_store::{PREFIX, is_in_attribute_store};
@@ -16,26 +17,35 @@ use serde_json::{Map, Value, json};
 use crate::deploy::request::Request;
 use crate::private;
 use crate::screen::show::outputs_of_stacks;
-use crate::screen::terminal::Terminal;
 
-pub async fn write(
-    file: &Path,
-    mut result: ResultView,
-    request: &Request,
-    terminal: &Terminal,
-) -> Result<()> {
+/// Writes the file, and fails afterwards if it lacks an output whose value cannot be read.
+pub async fn write(file: &Path, mut result: ResultView, request: &Request) -> Result<()> {
+    let mut reasons = Vec::new();
     for stack in &mut result.stacks {
         let Some(outputs) = &mut stack.outputs else { continue };
         let client = request.client_of(stack.account.as_deref())?;
-        Box::pin(reveal(outputs, &stack.summary.key(), client, terminal)).await;
+        let key = stack.summary.key();
+        for (name, why) in Box::pin(reveal(outputs, &key, client)).await {
+            // No later step of a pipeline may take a mask for the value.
+            outputs.shift_remove(&name);
+            reasons.push(format!("the output `{name}` of {key}: {why}"));
+        }
     }
-    private::write(file, &format!("{:#}\n", outputs_of_stacks(&result)))
+    private::write(file, &format!("{:#}\n", outputs_of_stacks(&result)))?;
+
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the deploy has succeeded, but the outputs file lacks {}", reasons.join("; and "));
+    Err(Error::with_code(Code::SecretNotFound, message)
+        .hint("allow the read if it was denied; otherwise put the value into a secret, and output its ARN"))
 }
 
-/// Replaces hidden values in the outputs of a stack by the real ones. Warns about each value that cannot be read.
-async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Client, terminal: &Terminal) {
+/// Replaces hidden values in the outputs of a stack by the real ones. Returns the names of the others, each with the reason.
+async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Client) -> Vec<(String, String)> {
+    let mut unreadable = Vec::new();
     if !outputs.values().any(is_hidden) {
-        return;
+        return unreadable;
     }
     // A mask does not say which secret it hides. So the state record has a *note* for such an output, which says which
     // parts of the text are which secrets.
@@ -61,9 +71,9 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
             }
             Err(error) => error.message.clone(),
         };
-        terminal
-            .warn(&format!("the outputs file lacks the value of the output `{name}` of {key}: {why_hidden}"));
+        unreadable.push((name.clone(), why_hidden));
     }
+    unreadable
 }
 
 /// Whether an output has a mask, or a dynamic reference to a secret in which cdkd keeps attributes of resources. The
