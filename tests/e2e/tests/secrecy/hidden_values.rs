@@ -62,8 +62,7 @@ fn a_recorded_credential_heals_in_a_scrub_or_a_deploy_and_no_resource_changes() 
         }
 
         let changed = folder(&world, name, &app("b:"));
-        let shown =
-            run(world.aws.api(), &["plan", text(&changed), "--markdown"]).shows("${Lookup.AdminPassword}");
+        let shown = run(world.aws.api(), &["plan", text(&changed)]).shows("${Lookup.AdminPassword}");
         assert!(!shown.contains(&plain), "{shown}");
         let scrub =
             |dry_run: bool| world.run("cdkd-scrub", &json!({ "stacks": [name, user], "dryRun": dry_run }));

@@ -5,6 +5,7 @@
 
 use std::fmt::Write as _;
 
+use super::possible_secrets::hide_possible_secrets;
 use super::readable::readable;
 use super::summary::{MAX_LISTED_GRANTEES, permissions_in_words, summary, totals};
 use super::text::{Remarks, details, headline, permissions};
@@ -23,7 +24,9 @@ const LONGEST_LINE: usize = 2000;
 
 /// Returns the comment for the plans of a run: the summary, and the details of each stack folded below it.
 pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
-    let plans = &readable(plans, remarks.verbose);
+    let mut plans = readable(plans, remarks.verbose);
+    hide_possible_secrets(&mut plans);
+    let plans = &plans;
     // A part is a row or a folded section. `within_limit` keeps or drops each as a whole, so the markup stays intact.
     let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
     for reason in remarks.refusal_reasons(plans) {

@@ -12,6 +12,7 @@ mod markdown;
 mod new_stack;
 mod page;
 pub(crate) mod permission;
+mod possible_secrets;
 mod readable;
 mod summary;
 mod text;

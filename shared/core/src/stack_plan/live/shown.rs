@@ -81,9 +81,15 @@ fn is_ip_address(text: &str) -> bool {
     text.contains(['.', ':']) && text.bytes().all(|byte| byte.is_ascii_digit() || b".:/".contains(&byte))
 }
 
+/// A longer number may be a PIN.
+fn is_switch_or_small_number(text: &str) -> bool {
+    let is_small_number = (1..=3).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
+    is_small_number || text.parse::<bool>().is_ok()
+}
+
 /// Whether somebody may have typed a secret here, judging by the path and the form of the text.
 fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
-    if is_harmless(text) || is_in_tags_or_settings(schema, path) {
+    if is_harmless(text) || is_switch_or_small_number(text) || is_in_tags_or_settings(schema, path) {
         return false;
     }
     if is_place_for_secrets(schema, path) {
@@ -175,6 +181,7 @@ mod tests {
                 json!({"Value": "x", "Type": "String"}),
                 json!({"Value": HIDDEN, "Type": "String"}),
             ),
+            ("AWS::SSM::Parameter", json!({"Value": "500"}), json!({"Value": "500"})),
             ("AWS::X::Y", json!({"AuthToken": "x", "Size": 5}), json!({"AuthToken": HIDDEN, "Size": 5})),
         ] {
             let schema = lookup(type_name).unwrap_or_default();
