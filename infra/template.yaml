@@ -11,7 +11,7 @@ Metadata:
       - Label: {default: Rules that no caller can skip}
         Parameters: [SavedPlanStacks, NamedDataLossStacks, ReviewFunction, ReviewedStacks]
       - Label: {default: Permissions to create resources}
-        Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, StackRoles, ServiceCalls, Macros]
+        Parameters: [ExecPolicies, ExecRoleName, PermissionsBoundary, StackRoles, ServiceCalls, Macros, IncludeBuckets]
       - Label: {default: Guardrails of the account}
         Parameters: [RolesBoundary, RolePath, WriteBucketDefaults]
       - Label: {default: Assets}
@@ -138,6 +138,12 @@ Parameters:
     Description: >-
       Names of your own macros that templates may use; * stands for any characters. A macro runs its code even in a plan.
       The Serverless Application Model needs no entry
+  IncludeBuckets:
+    Type: CommaDelimitedList
+    Default: ""
+    Description: >-
+      Buckets from which templates may include files with AWS::Include; * stands for any characters. Whoever may plan can read
+      the JSON and YAML in them. Assets of the app need no entry
   TrustedAccounts:
     Type: CommaDelimitedList
     Default: ""
@@ -765,6 +771,7 @@ Resources:
           CDKD_RUNS_BUCKET: !Ref RunsBucket
           CDKD_STACK_ROLES: !Join [",", !Ref StackRoles]
           CDKD_MACROS: !Join [",", !Ref Macros]
+          CDKD_INCLUDE_BUCKETS: !Join [",", !Ref IncludeBuckets]
           CDKD_SAVED_PLAN_STACKS: !Join [",", !Ref SavedPlanStacks]
           CDKD_NAMED_DATA_LOSS_STACKS: !Join [",", !Ref NamedDataLossStacks]
           CDKD_REVIEWED_STACKS: !Join [",", !Ref ReviewedStacks]
@@ -1600,7 +1607,11 @@ Resources:
               # CloudFormation does not have what a run deletes.
               - Sid: ProxyStacks
                 Effect: Allow
-                Action: [cloudformation:ListImports, cloudformation:GetTemplate, cloudformation:DescribeStackResources]
+                Action:
+                  - cloudformation:ListImports
+                  - cloudformation:GetTemplate
+                  - cloudformation:DescribeStackResources
+                  - cloudformation:ListStackResources
                 Resource: "*"
               # A plan asks Cloud Control whether the fixed names of new resources are taken, and reads the resources that
               # it updates. That reads with the role cdkd-exec; the function itself cannot change a resource. An adoption

@@ -55,7 +55,7 @@ def new_emulator():
 
     try:
         emulator = Emulator(xtask_local("up"))
-        parameters = ["--parameter=AssetStorage=*", "--parameter=Macros=*"]
+        parameters = ["--parameter=AssetStorage=*", "--parameter=Macros=*", "--parameter=IncludeBuckets=*"]
         package = str(ROOT / "target/package-local")
         xtask_local("cdkdctl", "install", package, "--yes", "--now", "--no-assets", "--json", *parameters)
 

@@ -187,8 +187,10 @@ async fn expand_stack(
         download_nested_templates(invocation, expanded_by, stack, &missing, &mut expanded).await?;
 
         for (uri, url) in missing.files_to_include {
-            let file = Box::pin(templates::download(invocation, expanded_by, &key, &url)).await;
-            let file = file.map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
+            let in_stack = |error: Error| error.location(&TemplateLocation::stack(key.stack.as_str()));
+            url.check_may_be_included(&invocation.settings.include_buckets).map_err(in_stack)?;
+            let file =
+                Box::pin(templates::download(invocation, expanded_by, &key, &url)).await.map_err(in_stack)?;
             included_files.insert(uri, file);
             expanded.has_downloads = true;
         }

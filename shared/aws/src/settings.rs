@@ -36,6 +36,8 @@ pub struct Settings {
     pub stack_roles: Vec<String>,
     /// The names or patterns of the user's macros that templates may use. Only `read-assembly` gets them.
     pub macros: Vec<String>,
+    /// The names or patterns of the buckets from which templates may include files. Only `read-assembly` gets them.
+    pub include_buckets: Vec<String>,
     /// Whether cdkd calls services directly where that is faster than Cloud Control. It always does for types that Cloud Control
     /// does not support.
     pub service_calls: bool,
@@ -92,6 +94,7 @@ impl Settings {
             exec_role: variable("CDKD_EXEC_ROLE"),
             stack_roles: list_variable("CDKD_STACK_ROLES"),
             macros: list_variable("CDKD_MACROS"),
+            include_buckets: list_variable("CDKD_INCLUDE_BUCKETS"),
             service_calls: variable("CDKD_SERVICE_CALLS").is_none_or(|calls| calls == "on"),
             permission_delay: Duration::from_secs(
                 variable("CDKD_PERMISSION_DELAY").and_then(|seconds| seconds.parse().ok()).unwrap_or(10),

@@ -1,7 +1,7 @@
 //! What CloudFormation deploys is deployed in the same way, however the template spells it.
 
 use cdkd_e2e::{App, Stack, World, says, setting, world};
-use cdkd_test_support::{Json, Query};
+use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
 use crate::command_line::command::{Said, folder, run, text};
@@ -167,7 +167,7 @@ fn a_nested_template_in_s3_is_read_once_for_a_plan_and_kept_by_the_revision() {
 
 #[test]
 fn files_that_a_template_includes_from_a_bucket_are_read_once_for_a_plan() {
-    let world = world();
+    let world = World::start(Options::default().parameter("IncludeBuckets", "other,included-*"));
     let api = world.aws.api();
     api.create_bucket("included-parts").unwrap();
     let publish = |key: &str, text: &str| {
@@ -198,6 +198,14 @@ fn files_that_a_template_includes_from_a_bucket_are_read_once_for_a_plan() {
 
     world.deploy(app());
     assert_eq!(value(), "later");
+
+    api.create_bucket("payroll").unwrap();
+    api.put_object("payroll", "sections", b"Mappings: {Words: {For: {Plan: confidential}}}").unwrap();
+    let parameters = json!({ "Including": { "Parts": "payroll" } });
+    let refused =
+        world.deploy_with(app(), json!({ "parameters": parameters, "options": { "dryRun": true } }));
+    says(&refused.refused("UnsupportedIntrinsic"), &["s3://payroll/sections", "`other,included-*,payroll`"]);
+    assert_eq!(world.find("confidential"), [""; 0]);
     world.destroy("Including");
 }
 

@@ -111,6 +111,7 @@ impl Lambda {
                 other_buckets: Vec::new(),
                 exec_role: ["drift", "provision", "resolve"].contains(&function).then(|| role_arn(EXEC_ROLE)),
                 macros: Vec::new(),
+                include_buckets: Vec::new(),
                 stack_roles: Vec::from_iter(
                     ["provision", "read-assembly"].contains(&function).then(|| role_arn("team-*")),
                 ),

@@ -4,6 +4,7 @@
 
 use percent_encoding::percent_decode_str;
 
+use crate::assembly::stacks::glob::glob_matches;
 use crate::error::{Code, Error, Result};
 use crate::name::Region;
 
@@ -50,6 +51,23 @@ impl TemplateUrl {
             version: None,
             region: None,
         })
+    }
+
+    /// Checks that a template may include this file. `buckets` is the installation's parameter `IncludeBuckets`.
+    ///
+    /// # Errors
+    /// Returns `UnsupportedIntrinsic` if no pattern matches the bucket.
+    pub fn check_may_be_included(&self, buckets: &[String]) -> Result<()> {
+        if buckets.iter().any(|pattern| glob_matches(pattern.trim(), &self.bucket)) {
+            return Ok(());
+        }
+        let message =
+            format!("the template includes `{self}`, and cdkd's installation does not allow that bucket");
+        let with_this_bucket = [buckets, std::slice::from_ref(&self.bucket)].concat().join(",");
+        Err(Error::new(Code::UnsupportedIntrinsic, message).hint(format!(
+            "make the file an asset of the app. Or, if all who may plan may read that bucket, let an administrator set the \
+             installation's parameter `IncludeBuckets` to `{with_this_bucket}`"
+        )))
     }
 
     /// Parses `https://BUCKET.s3.REGION.amazonaws.com/KEY` and `https://s3.REGION.amazonaws.com/BUCKET/KEY`. The region may also be
