@@ -102,8 +102,11 @@ fn the_secret_of_a_user_pool_client_works_and_is_neither_stored_nor_shown() {
     let secret = get(&world, "/login").split_off(2);
 
     let second = synthesize(&world, "Login", "2");
-    let plan = run(api, &["plan", &second, "--markdown"]).shows("2:${Login/Users/Web");
-    assert!(!plan.contains(secret.get(..8).unwrap()), "{plan}");
+    let plan = run(api, &["plan", &second]).shows("2:${Login/Users/Web");
+    let comment = run(api, &["plan", &second, "--markdown"]).shows("Value: (not shown) (another value)");
+    for shown in [plan, comment] {
+        assert!(!shown.contains(secret.get(..8).unwrap()), "{shown}");
+    }
 
     run(api, &["deploy", &second, "--yes"]).shows("deployed");
     assert_eq!(get(&world, "/login"), format!("2:{secret}"));

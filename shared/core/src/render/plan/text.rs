@@ -24,6 +24,7 @@ use crate::address::ResourceAddress;
 use crate::next_command::NextCommand;
 use crate::preview::has_unknown;
 use crate::stack_plan::Operation;
+use crate::stack_plan::live::shown::HIDDEN;
 use crate::stack_plan::permission_changes::WidenedPermission;
 use crate::stack_plan::view::REFUSED;
 use crate::stack_plan::view::assets::{is_new_code, new_assets};
@@ -489,7 +490,10 @@ fn add_value_line(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
 fn values_as_text(before: Option<&Value>, after: Option<&Value>, indent: usize) -> Vec<String> {
     match (before.map(json_for_people), after.map(json_for_people)) {
         // Secrets are masked, so a change from one secret to another reads the same before and after.
-        (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
+        (Some(before), Some(after)) if before == after => {
+            let what = if after.contains(HIDDEN) { "value" } else { "secret" };
+            vec![format!("{after} (another {what})")]
+        }
         (Some(before), Some(after)) if indent + columns(&before).max(columns(&after)) > WIDTH => {
             shortened(&before, &after).into()
         }
