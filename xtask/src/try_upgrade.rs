@@ -68,9 +68,9 @@ pub fn run(Arguments { revision }: &Arguments) -> Result<()> {
     account.check_picture(&past.after_failure, "the expiry")?;
     account.check_stay_unchanged()?;
 
-    account.roll_back(FAILING)?;
+    account.roll_back(FAILING, &["--allow-data-loss", "WebApp.Added"])?;
     account.check_picture(&past.before_failure, "the rollback of the failed deploy")?;
-    account.roll_back(WITH_HISTORY)?;
+    account.roll_back(WITH_HISTORY, &[])?;
     account.check_picture(&past.first, "the rollback of the second deploy")?;
 
     account.deploy_saved_plan(&past.plan_id)?;
@@ -245,8 +245,8 @@ impl Account {
         self.cdkdctl(&[&["deploy", assembly, "--yes"], sample.stacks, flags].concat()).map(drop)
     }
 
-    fn roll_back(&self, sample: Sample) -> Result<()> {
-        self.cdkdctl(&[&["rollback", "--yes"], sample.stacks].concat()).map(drop)
+    fn roll_back(&self, sample: Sample, flags: &[&str]) -> Result<()> {
+        self.cdkdctl(&[&["rollback", "--yes"], sample.stacks, flags].concat()).map(drop)
     }
 
     /// Returns what a command has printed as its result.
