@@ -1354,6 +1354,10 @@ Resources:
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/runs/*"
+              - Sid: DeployedMarkers
+                Effect: Allow
+                Action: [s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/deployed/*"
               # Deletes the empty stacks that runs have left in which CloudFormation has run macros.
               - Sid: EmptyStacks
                 Effect: Allow
@@ -2320,6 +2324,11 @@ Resources:
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/_index/*
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              - Sid: DeployedMarkers
+                Effect: Allow
+                Action: s3:ListBucket
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}"
+                Condition: {StringLike: {s3:prefix: "deployed/*"}}
               # Reports a state record that somebody has deleted or replaced.
               - !If
                 - HasNoticeTopic
@@ -3059,6 +3068,11 @@ Resources:
                 Effect: Allow
                 Action: s3:GetObject
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/runs/*"
+              - Sid: DeployedMarkers
+                Effect: Allow
+                Action: s3:ListBucket
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}"
+                Condition: {StringLike: {s3:prefix: "deployed/*"}}
               # Stores answers that are too large for a response of Lambda.
               - Sid: Answers
                 Effect: Allow

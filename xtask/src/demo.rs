@@ -86,7 +86,7 @@ impl Demo {
         self.aws.install(&Options::default())?;
 
         println!("\n2. Deploy a stack");
-        self.command(&["deploy", APP, STACK])?;
+        self.command(&["deploy", APP, STACK, "--yes"])?;
         let first = self.things()?;
         let there = self.count(&first)?;
         self.check(
@@ -110,7 +110,7 @@ impl Demo {
 
         let [producer, consumer] = STACKS;
         println!("\n5. {consumer} imports from {producer}, so {producer} cannot be destroyed alone");
-        self.command(&["deploy", STAGE, "Beta/*"])?;
+        self.command(&["deploy", STAGE, "Beta/*", "--yes"])?;
         self.refuse(&["destroy", producer, "--yes"], "StackHasActiveImportsError")?;
 
         println!("\n6. Deploy without cdkdctl, by an execution of the state machine");
@@ -160,7 +160,7 @@ impl Demo {
             .map(|word| if word.contains('*') { format!("'{word}'") } else { (*word).to_owned() });
         println!("   $ cdkdctl -q {}", quoted.collect::<Vec<_>>().join(" "));
         let mut command = self.aws.api().cdkdctl()?;
-        command.arg("-q").args(arguments);
+        command.arg("-q").args(arguments).env_remove("CDK_REQUIRE_APPROVAL");
         if std::io::stdout().is_terminal() {
             command.env("CLICOLOR_FORCE", "1");
         }

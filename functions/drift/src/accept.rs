@@ -11,13 +11,14 @@
 //! A *snapshot* is a resource that captures others, such as a Lambda version or an API deployment. It cannot be
 //! updated, so it is marked for *renewal*, and the next deploy replaces it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::drift::observations;
 use cdkd_core::drift::settings::properties_that_name;
+use cdkd_core::name::RecordKey;
 use cdkd_core::provider::single_resource_stack::properties_after_manual_delete;
 use cdkd_core::stack_plan::changes::snapshots::{
     current_snapshots_capturing, marked_for_renewal, published_function,
@@ -34,13 +35,49 @@ use crate::reading::StackReading;
 
 /// Accepts the drift of all resources of a stack. The resources are read again under the lock, because a deploy may
 /// have changed them since the check.
-pub(crate) async fn accept(checker: &Checker<'_>) -> Result<()> {
+///
+/// Returns the other stacks whose custom resources had configured a deleted resource.
+pub(crate) async fn accept(checker: &Checker<'_>) -> Result<Vec<RecordKey>> {
     let work = async |session: &Session| accept_locked(checker, session).await;
-    Session::with_own_lock_when_free(checker.invocation, checker.run, checker.key, work).await
+    let deleted =
+        Session::with_own_lock_when_free(checker.invocation, checker.run, checker.key, work).await?;
+    mark_other_stacks(checker, &deleted).await
 }
 
-/// Reads the resources, updates the record, and saves the observations. The caller holds the stack's lock.
-async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
+/// Marks the custom resources of other stacks that name one of the `deleted` resources, and returns those stacks.
+async fn mark_other_stacks(checker: &Checker<'_>, deleted: &[ResourceState]) -> Result<Vec<RecordKey>> {
+    if deleted.is_empty() {
+        return Ok(Vec::new());
+    }
+    let marks_in = |record: &Record| mark_properties_naming(record, |_| deleted.iter().collect());
+
+    let mut stacks = BTreeSet::new();
+    let collect = |key: &RecordKey, record: &Record| {
+        let root = RecordKey { stack: key.stack.root(), region: key.region.clone() };
+        if root != *checker.key && root.region == checker.key.region && !marks_in(record).is_empty() {
+            stacks.insert(root);
+        }
+    };
+    OtherStacks::new(checker.invocation).visit_readable(collect).await?;
+
+    for key in &stacks {
+        let mark = async |session: &Session| {
+            let mut records = session.read_records().await?;
+            let marks = marks_in(&records.record);
+            session.change(&mut records, marks).await?;
+            if let Some(deploy) = records.record.deploy() {
+                records.record.set_deploy(&Deploy { has_accepted_changes: true, ..deploy });
+            }
+            records.save().await.map(drop)
+        };
+        Session::with_own_lock_when_free(checker.invocation, checker.run, key, mark).await?;
+    }
+    Ok(stacks.into_iter().collect())
+}
+
+/// Reads the resources, updates the record, and saves the observations. The caller holds the stack's lock. Returns the
+/// resources that have left the record.
+async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<Vec<ResourceState>> {
     let mut records = session.read_records().await?;
     let resources = split_resources(&records.record, checker.account(), &checker.key.region).readable;
     let (mut observations, _etag) = checker.read_observations().await?;
@@ -72,6 +109,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
 
     // Write the changes to the journal and the record, and then the observations.
     let former_names = new_states.names_of_deleted();
+    let deleted = new_states.deleted().map(|(_, state)| state.clone()).collect();
     let changes = new_states.into_changes();
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
@@ -86,7 +124,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
 
     let object_key = observations::object_key(&checker.invocation.settings.prefix, checker.key);
     let bucket = &checker.invocation.state;
-    bucket.change_derived(&object_key, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
+    bucket.change_derived(&object_key, async |_| Ok(Some(observations.to_bytes()))).await?;
+    Ok(deleted)
 }
 
 /// Collects the states that the drifted resources get in the record.
@@ -173,6 +212,13 @@ impl<'r> NewStates<'r> {
         if drifted.is_empty() && outdated_properties.is_empty() {
             return;
         }
+        // A deploy may have published the change of a method since. Unlike that of a Lambda version, the content of an
+        // API deployment is not compared.
+        let drifted_names: Vec<String> = changed_properties(drifted).map(str::to_owned).collect();
+        let capturing = current_snapshots_capturing(self.record, address, &drifted_names);
+        self.snapshots_to_renew
+            .extend(capturing.into_iter().filter(|id| published_function(self.record, id).is_none()));
+
         let Some(mut state) = self.current_state(address) else { return };
         state.add_changed_by_hand(changed_properties(drifted));
         state.add_changed_by_hand(outdated_properties.iter().map(String::as_str));
@@ -201,55 +247,49 @@ impl<'r> NewStates<'r> {
         resource
     }
 
+    /// Returns the resources that leave the record, with their recorded states.
+    fn deleted(&self) -> impl Iterator<Item = (&ResourceAddress, &ResourceState)> {
+        let removed = self.states.iter().filter(|(_, state)| state.is_none());
+        removed.filter_map(|(address, _)| Some((address, self.record.view(address)?)))
+    }
+
     /// Returns the physical names of the deleted resources by address, so that the next deploy can reuse them.
     fn names_of_deleted(&self) -> Vec<(ResourceAddress, FormerName)> {
-        let mut names_by_address = Vec::new();
-        for (address, new_state) in &self.states {
-            if new_state.is_none()
-                && let Some(recorded_state) = self.record.view(address)
-                && let Some(name) = recorded_state.former_name()
-            {
-                names_by_address.push((address.clone(), name));
-            }
-        }
-        names_by_address
+        self.deleted().filter_map(|(address, state)| Some((address.clone(), state.former_name()?))).collect()
     }
 
     fn into_changes(self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        for (address, state) in self.states {
-            changes.push(match state {
-                Some(state) => Change::Put { address, state },
-                None => Change::Remove { address },
-            });
-        }
-        changes.extend(mark_properties_naming_deleted(self.record, &changes));
-        changes
+        let marks = mark_properties_naming(self.record, |user| {
+            let used = self.deleted().filter(|(address, _)| user.depends_on().any(|it| it == *address));
+            used.map(|(_, state)| state).collect()
+        });
+        let changes = self.states.into_iter().map(|(address, state)| match state {
+            Some(state) => Change::Put { address, state },
+            None => Change::Remove { address },
+        });
+        changes.chain(marks).collect()
     }
 }
 
 /// Returns changes that mark each property of a custom resource that contains the id or ARN of a deleted resource.
+/// `deleted_for` returns the deleted resources that a custom resource may use.
 ///
 /// For example, a custom resource sets the notifications of a bucket, and the bucket was deleted by hand. The next
 /// deploy creates the bucket again under the same name, so the custom resource would look unchanged. The mark makes the
 /// deploy invoke its handler for the new bucket.
-fn mark_properties_naming_deleted(record: &Record, changes: &[Change]) -> Vec<Change> {
-    let deleted = changes.iter().filter_map(|change| match change {
-        Change::Remove { address } => Some((address, record.view(address)?)),
-        _ => None,
-    });
-
-    let mut marking_changes = Vec::new();
+fn mark_properties_naming<'d>(
+    record: &Record,
+    deleted_for: impl Fn(&ResourceState) -> Vec<&'d ResourceState>,
+) -> Vec<Change> {
+    let mut marks = Vec::new();
     for (address, recorded) in record.resource_states() {
-        let mut property_names: Vec<&str> = Vec::new();
-        for (deleted_address, deleted_state) in deleted.clone() {
-            property_names.extend(properties_that_name(recorded, deleted_address, deleted_state));
-        }
-        if !property_names.is_empty() {
+        let deleted = deleted_for(recorded).into_iter();
+        let names: Vec<&str> = deleted.flat_map(|deleted| properties_that_name(recorded, deleted)).collect();
+        if !names.is_empty() {
             let mut state = recorded.clone();
-            state.add_changed_by_hand(property_names);
-            marking_changes.push(Change::Put { address: address.to_owned(), state });
+            state.add_changed_by_hand(names);
+            marks.push(Change::Put { address: address.to_owned(), state });
         }
     }
-    marking_changes
+    marks
 }

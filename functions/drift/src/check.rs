@@ -143,7 +143,10 @@ impl Checker<'_> {
         }
         if !stack.changed.is_empty() {
             match accept(self).await {
-                Ok(()) => stack.accepted = true,
+                Ok(configured_by) => {
+                    stack.accepted = true;
+                    stack.configured_by = configured_by;
+                }
                 Err(error) => stack.error = Some((&error).into()),
             }
         }

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use cdkd_aws::system;
-use cdkd_core::arn::Arn;
 use cdkd_core::direct_calls::ServiceRequest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::Region;
-use cdkd_core::provider::diagnosis::{Sources, diagnose};
+use cdkd_core::provider::diagnosis::{Diagnosis, Sources, diagnose};
 use cdkd_core::provider::{Intent, Progress};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Secret;
 use serde_json::Value;
 
@@ -19,8 +19,12 @@ use crate::context::Context;
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Context<'_> {
-    /// Returns lines that explain a failure, or none if the time runs out.
-    pub fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
+    /// Returns what explains a failure, or nothing if the time runs out.
+    pub fn diagnose<'a>(
+        &'a self,
+        intent: &'a Intent,
+        failure: &'a Progress,
+    ) -> Pending<'a, Option<Diagnosis>> {
         Box::pin(async move {
             let time = self.session.invocation.time_left(self.margin).min(TIMEOUT);
             system::timeout(time, diagnose(self, &self.session.key.region, intent, failure))
@@ -35,17 +39,12 @@ impl Sources for Context<'_> {
         self.services.ask(&request, region).await.map_err(|failure| failure.code)
     }
 
-    async fn pause(&self) {
-        system::sleep(Duration::from_secs(1)).await;
+    fn now(&self) -> Timestamp {
+        system::now()
     }
 
-    /// Reads the secret or SSM parameter with this ARN, so that its value can be masked. Returns whether that
-    /// succeeded.
-    async fn learn(&self, arn: &str) -> bool {
-        let is_parameter = Arn::parse(arn).is_some_and(|arn| arn.service == "ssm");
-        let service = if is_parameter { "ssm-secure" } else { "secretsmanager" };
-        let secret = Secret::own(format!("{{{{resolve:{service}:{arn}}}}}"));
-        self.secrets.reader.read_secrets([&secret]).await.is_ok()
+    fn known_secrets(&self) -> Vec<Secret> {
+        self.secrets.reader.known_secrets()
     }
 
     fn redacted(&self, text: &str) -> String {

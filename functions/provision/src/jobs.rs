@@ -178,9 +178,8 @@ async fn apply_with_proxy(
         // The state machine skips the clean-up of a stack without deletes. But the clean-up also gives the proxy stack
         // the new exports. So a stack with a proxy stack reports at least one delete, even if it has none.
         Worked::Done { deletes } => Ok(Worked::Done { deletes: deletes.max(1) }),
-        Worked::Failed(_, UnfinishedState::RolledBack) => {
-            Box::pin(exports.restore_proxy(stack, proxy)).await;
-            Ok(worked)
+        Worked::Failed(error, UnfinishedState::RolledBack) => {
+            Ok(Box::pin(exports.restore_proxy(stack, proxy, error)).await)
         }
         other => Ok(other),
     }
@@ -200,10 +199,12 @@ pub(crate) async fn roll_back(
 
     let worked = Box::pin(engine.roll_back(&plan, &options, error, extent)).await?;
 
-    if let (Some(proxy), Worked::Failed(_, UnfinishedState::RolledBack)) = (&plan.proxy, &worked) {
-        Box::pin(host.exports.restore_proxy(stack, proxy)).await;
-    }
-    Ok(worked)
+    Ok(match (&plan.proxy, worked) {
+        (Some(proxy), Worked::Failed(error, UnfinishedState::RolledBack)) => {
+            Box::pin(host.exports.restore_proxy(stack, proxy, error)).await
+        }
+        (_, worked) => worked,
+    })
 }
 
 /// Deletes or retains all resources of the stack, and deletes its proxy stack. With `retain_all`, cdkd only forgets the

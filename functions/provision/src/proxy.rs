@@ -133,16 +133,16 @@ impl Exports<'_> {
         self.proxy_stack().change(&next_content).await.map(drop)
     }
 
-    /// Gives the proxy stack the content of the deployed revision again, after a rollback. A failure is only logged,
-    /// because the next deploy updates the proxy stack too.
-    pub async fn restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) {
-        if let Err(error) = self.try_restore_proxy(stack, proxy).await {
-            tracing::warn!(
-                error = error.message(),
-                "after the rollback, the stack's exports were not restored in CloudFormation; the \
-                next deploy restores them"
-            );
-        }
+    /// Gives the proxy stack the content of the deployed revision again, after the rollback that `error` has caused.
+    /// Returns how the stack has ended.
+    pub async fn restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan, error: Error) -> Worked {
+        let Err(failure) = self.try_restore_proxy(stack, proxy).await else {
+            return Worked::Failed(error, UnfinishedState::RolledBack);
+        };
+        let message =
+            format!("the stack's exports were not restored in CloudFormation: {}", failure.message());
+        let failure = failure.with_message(message).hint("deploy again, which restores them");
+        Worked::Failed(error.detail("rollback", failure.cause()), UnfinishedState::Failed)
     }
 
     async fn try_restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) -> Result<()> {

@@ -3,6 +3,7 @@
 //! messages), and the templates.
 
 use cdkd_aws::{Invocation, system};
+use cdkd_core::Error;
 use cdkd_core::Result;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::assembly::{SelectedStack, Selection};
@@ -35,7 +36,7 @@ pub(crate) struct RunRequest<'r> {
 pub(crate) async fn write(
     invocation: &Invocation,
     request: RunRequest<'_>,
-    mut stacks: RunStacks,
+    stacks: RunStacks,
     findings: Findings<'_>,
 ) -> Result<Response> {
     let RunRequest { run, input_json, input, approved } = request;
@@ -43,12 +44,9 @@ pub(crate) async fn write(
     let allowed_roles = &invocation.settings.stack_roles;
     let rules = &invocation.settings.rules;
 
-    // A stack may have a warning about its role, which depends on the roles that the installation allows. A run that
-    // only publishes assets deploys no stack, and gets no such warning.
     if !input.options.publish_only {
-        for stack in &stacks.selection.stacks {
-            stacks.selection.warnings.extend(stack.role_warning(allowed_roles));
-        }
+        let stacks = stacks.selection.stacks.iter();
+        Error::all(stacks.filter_map(|stack| stack.refusal_of_role(allowed_roles)).collect())?;
     }
 
     // Each stack gets its configuration.

@@ -13,6 +13,7 @@ use cdkd_core::address::ResourceAddress;
 use cdkd_core::drift::secrets::secrets_of;
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::custom_attributes::Response;
+use cdkd_core::provider::exposed_attributes::exposed_in;
 use cdkd_core::repair::exposed_credentials::{uses_of_exposed, with_concealed_attributes};
 use cdkd_core::run::Run;
 use cdkd_core::schema::is_custom;
@@ -117,7 +118,7 @@ async fn exposing_resources(
         let masked =
             reader.redactor_for(&secret_flow(key, record, state)).value(&attributes, no_desired_value);
         let repeats_secret = masked != attributes;
-        if repeats_secret || !state.exposed_credentials().is_empty() {
+        if repeats_secret || !exposed_in(record, address, state).is_empty() {
             addresses.push(address.clone());
         }
     }

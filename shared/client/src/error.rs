@@ -44,6 +44,10 @@ impl Error {
         self
     }
 
+    pub fn details_mut(&mut self) -> &mut Map<String, Value> {
+        &mut self.0.details
+    }
+
     /// Returns the lines that explain why a resource has failed, such as the end of its handler's log.
     pub fn diagnosis(&self) -> impl Iterator<Item = &str> {
         diagnosis_of(self)

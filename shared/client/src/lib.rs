@@ -22,6 +22,7 @@ mod expired;
 mod features;
 mod function_logs;
 mod functions;
+mod handler_logs;
 mod history;
 mod installation;
 mod line;

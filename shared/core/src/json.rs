@@ -229,6 +229,11 @@ pub(crate) fn pointer_segments(pointer: &str) -> impl Iterator<Item = String> {
     pointer.split('/').skip(1).map(|segment| segment.replace("~1", "/").replace("~0", "~"))
 }
 
+/// Whether an object of a template calls an intrinsic function.
+pub(crate) fn is_function_call(members: &serde_json::Map<String, Value>) -> bool {
+    members.len() == 1 && members.keys().all(|name| name == "Ref" || name.starts_with("Fn::"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -63,7 +63,7 @@ impl Demo {
     }
 
     pub(super) fn scrub_planted_secret(&mut self) -> Result<()> {
-        self.command(&["deploy", APP_WITH_SECRET])?;
+        self.command(&["deploy", APP_WITH_SECRET, "--yes"])?;
         let mut record = self.aws.record("Vault")?.unwrap_or_default();
 
         let secret = resource_of_type(&mut record, "AWS::SecretsManager::Secret")?["physicalId"].clone();

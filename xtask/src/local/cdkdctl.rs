@@ -224,6 +224,10 @@ fn cdkdctl(running: &Running, home: &Environment) -> Result<Command, String> {
     // The tools that synthesize an app need the real home folder. The empty profile wins over one that is set there.
     command.envs(env::var_os("HOME").map(|home| ("HOME", home))).env("CDK_PROFILE", "").current_dir(".");
     command.envs(CDK_VARIABLES).env_remove(cdkd_build::BUILT_PROGRAMS);
+    match env::var_os("CDK_REQUIRE_APPROVAL") {
+        Some(level) => command.env("CDK_REQUIRE_APPROVAL", level),
+        None => command.env_remove("CDK_REQUIRE_APPROVAL"),
+    };
     Ok(command)
 }
 

@@ -260,6 +260,24 @@ impl Host for AwsHost<'_> {
         })
     }
 
+    fn keep_texts<'a>(
+        &'a self,
+        state: &'a ResourceState,
+        texts: &'a [String],
+    ) -> Pending<'a, Result<(String, Vec<String>)>> {
+        Box::pin(async move {
+            let address = Address {
+                type_name: state.type_name(),
+                identifier: state.id(),
+                state: Some(state),
+                call: None,
+            };
+            let store = self.context.attribute_store_name(address);
+            let references = self.context.secrets.reader.keep_texts(&store, texts).await?;
+            Ok((store, references))
+        })
+    }
+
     fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>> {
         Box::pin(self.context.secrets.reader.delete_attribute_store(name))
     }

@@ -5,6 +5,7 @@
 use cdkd_core::Result;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::provider::diagnosis::Diagnosis;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderKind, ProviderResult, Sent};
 use cdkd_core::schema;
 use cdkd_core::timestamp::Timestamp;
@@ -121,7 +122,7 @@ impl Provider for CloudControlProvider<'_> {
         })
     }
 
-    fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
+    fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Option<Diagnosis>> {
         self.0.diagnose(intent, failure)
     }
 

@@ -14,6 +14,7 @@ use cdkd_core::direct_calls::Operation;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::custom_attributes::Response;
+use cdkd_core::provider::diagnosis::Diagnosis;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
 use cdkd_core::scrub::record::producers;
 use cdkd_core::secrets::attribute_store::KeptResponse;
@@ -175,7 +176,7 @@ impl Provider for CustomProvider<'_> {
         Box::pin(self.poll_progress(None, request_token))
     }
 
-    fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
+    fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Option<Diagnosis>> {
         self.context.diagnose(intent, failure)
     }
 

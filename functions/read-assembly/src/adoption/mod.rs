@@ -187,7 +187,7 @@ impl Adoption {
             read_outputs: read_outputs.names,
             ..stack.adopted()
         };
-        self.warnings.extend(policy_warnings(key, stack, &adopted));
+        self.warnings.extend(policy_warnings(key, &adopted));
         if adopted.keeps_id {
             self.warnings.push(format!(
                 "resources of {key} use `AWS::StackId`, so the adoption leaves a small stack with that \
@@ -201,7 +201,7 @@ impl Adoption {
 }
 
 /// Returns warnings that explain how cdkd treats the `Deny` statements of a stack policy.
-fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedStack) -> Vec<String> {
+fn policy_warnings(key: &RecordKey, adopted: &AdoptedStack) -> Vec<String> {
     let mut warnings = Vec::new();
     if !adopted.protected.is_empty() {
         warnings.push(format!(
@@ -210,11 +210,10 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
         ));
     }
 
-    if stack.denies_updates_in_place() {
+    if !adopted.frozen.is_empty() {
         warnings.push(format!(
-            "the stack policy of {key} denies `Update:Modify` for some resources, which cdkd does not \
-             enforce: after the adoption, a deploy can change these resources in place. Check the plan \
-             of each deploy for changes to them"
+            "the stack policy of {key} denies updates of {}; a deploy changes these only with `--allow-data-loss`",
+            several(adopted.frozen.len(), "resource")
         ));
     }
     warnings

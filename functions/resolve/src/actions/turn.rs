@@ -7,6 +7,7 @@
 //! A `Deployment` is a stack with its plan. The *history* is the list of a stack's deploys from which a rollback
 //! chooses.
 
+use cdkd_aws::references::View;
 use cdkd_aws::system;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
@@ -47,16 +48,19 @@ pub(crate) async fn deploy(
     // the export `VpcId` moves from `Old` to `New`.
     let mut dropped_exports = prepared.map_or_default(Prepared::dropped);
     let mut prepared_stack = prepared.map_or_default(|prepared| prepared.for_stack(&stack.key()));
-    let mut deployment = Box::pin(plan_alone(
-        reader,
-        run,
-        stack,
-        &config,
-        &prepared_stack,
-        &unpublished_outputs,
-        &dropped_exports,
-    ))
-    .await?;
+    let plan_with = async |prepared_stack: &PreparedStack| {
+        Box::pin(plan_alone(
+            reader,
+            run,
+            stack,
+            &config,
+            prepared_stack,
+            &unpublished_outputs,
+            &dropped_exports,
+        ))
+        .await
+    };
+    let mut deployment = plan_with(&prepared_stack).await?;
 
     // A stack that has waited long for its turn checks whether the run was cancelled in the meantime.
     let has_waited = system::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
@@ -68,9 +72,16 @@ pub(crate) async fn deploy(
     // plan goes beyond what was checked. A run of one stack may have skipped `prepare`, and is checked and logged here.
     let mut summary_to_log = None;
     if prepared.is_none() {
-        let plan = Box::pin(rounds::run::of_single_stack(reader, run, &config, stack, deployment)).await?;
+        let view = reader.view_without_cloudformation();
+        let mut plan =
+            Box::pin(rounds::run::of_single_stack(reader, run, &config, stack, deployment)).await?;
+        if let Some((_, held)) = rounds::run::held_by_readers(reader, &view, &plan).await?.pop_first() {
+            prepared_stack.held_by_readers = held;
+            let deployment = plan_with(&prepared_stack).await?;
+            plan = Box::pin(rounds::run::of_single_stack(reader, run, &config, stack, deployment)).await?;
+        }
         summary_to_log = DeploySummary::from_plan(&plan)?;
-        (deployment, prepared_stack) = Box::pin(judge_alone(reader, writer, plan)).await?;
+        (deployment, prepared_stack) = Box::pin(judge_alone(reader, writer, &view, plan)).await?;
     }
     prepared_stack.enforce(&mut deployment)?;
 
@@ -121,11 +132,10 @@ pub(crate) async fn deploy(
 async fn judge_alone(
     reader: &Reader,
     writer: &Writer,
+    view: &View<'_>,
     plan: RunPlan<'_>,
 ) -> Result<(Deployment, PreparedStack)> {
-    let mut verdict =
-        survey_and_judge(reader, &reader.view_without_cloudformation(), &plan, Timing::BeforeHandshake)
-            .await?;
+    let mut verdict = survey_and_judge(reader, view, &plan, Timing::BeforeHandshake).await?;
     verdict.check()?;
     writer.write_commit_notes(&verdict).await?;
 

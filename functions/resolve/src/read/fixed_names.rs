@@ -8,12 +8,15 @@ use std::time::Duration;
 use cdkd_aws::store::journal::read_journal;
 use cdkd_aws::store::owners::{Wanted, check_unowned};
 use cdkd_aws::system;
+use cdkd_core::Code;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{PhysicalId, RecordKey};
 use cdkd_core::run::steps::resolve::fixed_names::ImportableName;
+use cdkd_core::stack_plan::Plan;
 use cdkd_core::stack_plan::checks::diagnostics::FixedName;
 use cdkd_core::{Error, Result};
 use indexmap::IndexMap;
+use serde_json::Value;
 
 use super::Reader;
 use crate::each;
@@ -61,6 +64,31 @@ impl Reader {
             existing.entry(key).or_default().insert(address, physical_id);
         }
         Ok(existing)
+    }
+
+    /// Reads the resources that a plan imports and updates, so that it can show what changes in them.
+    ///
+    /// # Errors
+    /// Returns `CannotAdopt` if one cannot be read. A missing one is left to the deploy, because an earlier stack may
+    /// create it.
+    pub async fn models_of_imports(&self, plan: &Plan) -> Result<BTreeMap<ResourceAddress, Value>> {
+        let cloud_control = &self.invocation.aws.cloud_control.for_region(&plan.key.region);
+        let imports = plan.imports_to_read(&self.settings().account);
+        let models = each(&imports, |(step, identifier)| async move {
+            match cloud_control.read(&step.type_name, identifier).await {
+                Ok(model) => Ok(model.map(|model| (step.id.clone(), model))),
+                Err(refused) if refused.is_retryable() => Err(refused.error),
+                Err(refused) => {
+                    let message = format!(
+                        "`{}` of {} cannot be read as `{identifier}`: {}",
+                        step.address, plan.key, refused.message
+                    );
+                    Err(Error::new(Code::CannotAdopt, message)
+                        .hint("check the identifier, and allow the role `cdkd-exec` to read this resource"))
+                }
+            }
+        });
+        Ok(Error::collect(models.await)?.into_iter().flatten().collect())
     }
 
     /// Returns an error for each name that is already taken. A name that cannot be read in time counts as free.

@@ -21,12 +21,15 @@ use cdkd_core::run::plan::{
     mark_held_by_leftovers, mark_recreated, resources_given_up,
 };
 use cdkd_core::run::stack::UnplannedStack;
+use cdkd_core::run::stack::secret_outputs::mark_secret_outputs;
 use cdkd_core::run::steps::resolve::fixed_names::importable_names;
 use cdkd_core::run::steps::resolve::moves::planned_stacks;
 use cdkd_core::run::steps::resolve::preparation::{may_have_unchanged, unchanged_stacks};
 use cdkd_core::run::steps::resolve::retire::{exports_that_may_stay, retire_exports};
 use cdkd_core::run::steps::unchanged::{UnchangedStacks, idle_commit};
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::stack_plan::removal::leftovers::HeldByReaders;
+use cdkd_core::state::Record;
 use cdkd_core::{Error, Result};
 
 use super::{moves, stack};
@@ -42,8 +45,11 @@ pub(crate) async fn deploy<'c>(
     stacks: &[StackRef],
 ) -> Result<RunPlan<'c>> {
     let task = config.deploy()?;
-    let mut extras =
-        Extras { existing: ExistingResources::new(), makes_offers: run.dry_run || task.guards.stops_to_ask };
+    let mut extras = Extras {
+        existing: ExistingResources::new(),
+        held_by_readers: BTreeMap::new(),
+        makes_offers: run.dry_run || task.guards.stops_to_ask,
+    };
     let mut plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &extras)).await?;
 
     // The input may ask to import existing resources: for example, the template adds a bucket whose `BucketName` already
@@ -57,12 +63,40 @@ pub(crate) async fn deploy<'c>(
         }
     }
 
+    extras.held_by_readers = held_by_readers(reader, view, &plan).await?;
+    if !extras.held_by_readers.is_empty() {
+        plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &extras)).await?;
+    }
+
     // The refusal of a loss says whether a move would keep the resource.
     if !extras.makes_offers && plan.has_forbidden_losses() {
         extras.makes_offers = true;
         plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &extras)).await?;
     }
     Ok(plan)
+}
+
+/// Returns the resources that a plan would delete, and that readers outside of the run still use.
+pub(crate) async fn held_by_readers(
+    reader: &Reader,
+    view: &View<'_>,
+    plan: &RunPlan<'_>,
+) -> Result<BTreeMap<RecordKey, HeldByReaders>> {
+    if !plan.may_take_from_readers() {
+        return Ok(BTreeMap::new());
+    }
+    let extracts_by_region = view.all_extracts().await?;
+    let records: Vec<_> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
+    let outputs = view.outputs(plan.sources_of_readers(&records)).await?;
+
+    let names = plan.names_to_search();
+    let mut users_by_name = BTreeMap::new();
+    if !names.is_empty() {
+        let note_names =
+            |key: &RecordKey, record: &Record| plan.note_names_in(key, record, &names, &mut users_by_name);
+        reader.other_stacks().visit_readable(note_names).await?;
+    }
+    Ok(plan.held_by_readers(&records, &outputs, &users_by_name))
 }
 
 /// Returns the plan of a run whose only stack has skipped `prepare`, and is planned already. A stack that keeps its
@@ -107,6 +141,7 @@ async fn read_former_producers(reader: &Reader, keys: BTreeSet<RecordKey>) -> Re
 struct Extras {
     /// The resources to import, in addition to those that the input names.
     existing: ExistingResources,
+    held_by_readers: BTreeMap<RecordKey, HeldByReaders>,
     /// Whether the plan suggests moves, which costs a search.
     makes_offers: bool,
 }
@@ -136,7 +171,9 @@ async fn plan_in_rounds<'c>(
         for stack in &mut unplanned {
             let to_import = extras.existing.get(stack.key()).cloned().unwrap_or_default();
             stack.existing.extend(to_import);
+            stack.held_by_readers = extras.held_by_readers.get(stack.key()).cloned().unwrap_or_default();
         }
+        mark_secret_outputs(&mut unplanned);
 
         let mut plan =
             Box::pin(plan_stacks(reader, view, run, config, unplanned, extras.makes_offers)).await?;

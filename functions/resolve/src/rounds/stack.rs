@@ -94,6 +94,7 @@ pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imp
     }
     // A create may reuse a resource that an earlier deploy has retained, or leave its data behind.
     facts.retained = Box::pin(reader.retained_resources_for_creates(stack, planned.plan())).await?;
+    facts.imported = Box::pin(reader.models_of_imports(planned.plan())).await?;
 
     Ok(planned.with_facts(facts))
 }

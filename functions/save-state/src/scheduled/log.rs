@@ -64,6 +64,7 @@ async fn delete_history(invocation: &Invocation, key: &RecordKey) -> Result<()> 
     if stack_may_exist(invocation, key).await? {
         return Ok(());
     }
+    invocation.state.lost_records().unmark_deployed(key).await?;
     revisions.delete(&listed).await
 }
 

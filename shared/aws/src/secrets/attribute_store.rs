@@ -90,6 +90,11 @@ impl SecretReader {
         self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
     }
 
+    /// Puts texts into a store as a precaution, and returns a reference for each.
+    pub async fn keep_texts(&self, store: &str, texts: &[String]) -> Result<Vec<String>> {
+        self.edit_store(store, |store| texts.iter().map(|text| store.conceal_text(text)).collect()).await
+    }
+
     /// Resolves the references in a text, and returns it as an ordinary string.
     ///
     /// An attribute store also has values that cdkd has concealed only as a precaution, and that are not known to be

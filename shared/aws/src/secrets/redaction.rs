@@ -18,6 +18,11 @@ impl SecretReader {
         self.with_known_secrets(|secrets| Redactor::for_resource(secrets, flow))
     }
 
+    /// Returns the references of all secrets that have been read.
+    pub fn known_secrets(&self) -> Vec<Secret> {
+        self.with_known_secrets(|secrets| secrets.iter().map(|known| known.secret.clone()).collect())
+    }
+
     /// Whether no secret has been read so far.
     pub fn has_read_nothing(&self) -> bool {
         self.by_reference.borrow().is_empty()

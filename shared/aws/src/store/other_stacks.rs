@@ -3,9 +3,12 @@
 //! When cdkd reads a live role, AWS lists all its policies, including those that other stacks have attached. A
 //! comparison with the template must not take them for drift, so it asks [`OtherStacks`] who owns them.
 
+use cdkd_core::Code;
 use cdkd_core::Result;
+use cdkd_core::name::RecordKey;
 use cdkd_core::stack_plan::live::owners::list_item_resources;
 use cdkd_core::stack_plan::live::resource::Resource;
+use cdkd_core::state::Record;
 use tokio::sync::OnceCell;
 
 use crate::Invocation;
@@ -34,14 +37,30 @@ impl<'a> OtherStacks<'a> {
         }
     }
 
+    /// Calls `visit` with the record of each stack. One that is damaged, or of a newer tool, is passed over.
+    pub async fn visit_readable(&self, mut visit: impl FnMut(&RecordKey, &Record)) -> Result<()> {
+        self.visit_all(|key, record| match record {
+            Err(error) if [Code::InvalidState, Code::UnsupportedStateVersion].contains(&error.code()) => {
+                Ok(())
+            }
+            record => record.map(|record| visit(key, &record)),
+        })
+        .await
+    }
+
     async fn read(&self) -> Result<Vec<Resource>> {
-        let keys: Vec<_> = self.invocation.catalog.list().await?.into_keys().collect();
         let mut listed = Vec::new();
+        self.visit_all(|_, record| record.map(|record| listed.extend(list_item_resources(&record)))).await?;
+        Ok(listed)
+    }
+
+    async fn visit_all(&self, mut visit: impl FnMut(&RecordKey, Result<Record>) -> Result<()>) -> Result<()> {
+        let keys: Vec<_> = self.invocation.catalog.list().await?.into_keys().collect();
         for batch in keys.chunks(RECORDS_PER_BATCH) {
-            for (_, record) in self.invocation.state.other_records().read_all(batch.to_vec()).await {
-                listed.extend(list_item_resources(&record?));
+            for (key, record) in self.invocation.state.other_records().read_all(batch.to_vec()).await {
+                visit(&key, record)?;
             }
         }
-        Ok(listed)
+        Ok(())
     }
 }

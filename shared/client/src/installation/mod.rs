@@ -17,6 +17,7 @@
 
 mod artifacts;
 mod bootstrap;
+mod bootstrap_role;
 mod emptying;
 mod stack;
 
@@ -26,6 +27,7 @@ use aws_sdk_cloudformation::types::Stack;
 use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_http::Failure;
 
+pub use self::bootstrap_role::BootstrapRestriction;
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::{Package, parameter_defaults};
@@ -142,6 +144,24 @@ impl Client {
     /// Fails if CloudFormation refuses to describe it.
     pub async fn installation(&self) -> Result<Option<Installation>> {
         self.describe_stack(CDKD_STACK_NAME).await
+    }
+
+    /// Returns how `cdk bootstrap` has restricted the execution role in this region, if it has. A bootstrap stack may
+    /// have any name, so it is recognized by its parameters.
+    pub async fn bootstrap_restriction(&self) -> Result<Option<BootstrapRestriction>> {
+        let mut pages = self.cloudformation().describe_stacks().into_paginator().items().send();
+        while let Some(stack) = pages.next().await {
+            let stack = stack.map_err(|error| {
+                Error::from_failure(Failure::from_sdk(&error), "look for the stack of `cdk bootstrap`")
+            })?;
+            let parameters = Installation::from_stack(&stack).parameters;
+            if let Some(restriction) =
+                BootstrapRestriction::read(stack.stack_name().unwrap_or_default(), &parameters)
+            {
+                return Ok(Some(restriction));
+            }
+        }
+        Ok(None)
     }
 
     /// Describes the stack by its name or its id. A deleted stack is returned only for its id.

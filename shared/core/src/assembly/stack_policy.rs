@@ -71,24 +71,37 @@ pub fn ids_denied_replace_or_delete(policy: &str, template: &Value) -> Vec<Strin
     denied(policy, template, &["Update:Replace", "Update:Delete"])
 }
 
-/// Returns a policy that keeps the `protected` logical ids from being replaced or deleted, and allows all else.
+/// Returns a policy that keeps the `protected` logical ids from being replaced or deleted, and the `frozen` ones from
+/// being updated in place. It allows all else. `all` has every logical id of the stack.
 ///
 /// A policy has a maximum length, which a stack with hundreds of protected resources can exceed. The ids are then
 /// shortened to patterns, such as `Orders*` for `OrdersTable4A7E3555`, but no more than necessary. No pattern may match
-/// one of the `unprotected` ids. Returns `None` if even the shortest such patterns do not fit.
-pub(crate) fn policy_protecting(protected: &[&str], unprotected: &[&str]) -> Option<String> {
-    let minimum_lengths: Vec<usize> =
-        protected.iter().map(|id| unique_prefix_length(id, unprotected)).collect();
-    let longest_id_length = protected.iter().map(|id| id.len()).max().unwrap_or(0);
+/// an id that is not in its list. Returns `None` if even the shortest such patterns do not fit.
+pub(crate) fn policy_protecting(protected: &[&str], frozen: &[&str], all: &[&str]) -> Option<String> {
+    let mut denials = Vec::new();
+    for (actions, ids) in [(&["Update:Replace", "Update:Delete"][..], protected), (&[MODIFY], frozen)] {
+        let others: Vec<&str> = all.iter().copied().filter(|id| !ids.contains(id)).collect();
+        let with_minimum_lengths: Vec<_> =
+            ids.iter().map(|id| (*id, unique_prefix_length(id, &others))).collect();
+        if !ids.is_empty() {
+            denials.push((actions, with_minimum_lengths));
+        }
+    }
 
     // The prefixes get shorter until the policy fits, but none gets shorter than its minimum length.
+    let longest_id_length = all.iter().map(|id| id.len()).max().unwrap_or(0);
     for prefix_length in (0..=longest_id_length).rev() {
-        let mut patterns = IndexSet::new();
-        for (id, minimum_length) in protected.iter().zip(&minimum_lengths) {
-            patterns.insert(resource_pattern(id, prefix_length.max(*minimum_length)));
+        let mut statements =
+            vec![json!({ "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" })];
+        for (actions, ids) in &denials {
+            let patterns: IndexSet<String> = ids
+                .iter()
+                .map(|(id, minimum_length)| resource_pattern(id, prefix_length.max(*minimum_length)))
+                .collect();
+            statements
+                .push(json!({ "Effect": "Deny", "Action": actions, "Principal": "*", "Resource": patterns }));
         }
-
-        let policy = deny_replace_and_delete(&patterns);
+        let policy = json!({ "Statement": statements }).to_string();
         if policy.len() <= LONGEST_POLICY {
             return Some(policy);
         }
@@ -113,14 +126,6 @@ fn resource_pattern(id: &str, prefix_length: usize) -> String {
         Some(prefix) if prefix != id => format!("LogicalResourceId/{prefix}*"),
         _ => format!("LogicalResourceId/{id}"),
     }
-}
-
-fn deny_replace_and_delete(resources: &IndexSet<String>) -> String {
-    let policy = json!({ "Statement": [
-        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
-        { "Effect": "Deny", "Action": ["Update:Replace", "Update:Delete"], "Principal": "*", "Resource": resources },
-    ] });
-    policy.to_string()
 }
 
 /// Returns the logical ids of the resources of a template that a policy keeps from being changed in place.
@@ -252,9 +257,10 @@ mod tests {
 
         for count in [1, 330, 500] {
             let (wanted, others) = ids.split_at(count);
-            let policy = policy_protecting(wanted, others).unwrap();
+            let policy = policy_protecting(wanted, &wanted[..1], &[wanted, others].concat()).unwrap();
             assert!(policy.len() <= LONGEST_POLICY);
             assert_eq!(ids_denied_replace_or_delete(&policy, &json!({ "Resources": resources })), wanted);
+            assert_eq!(ids_denied_modify(&policy, &json!({ "Resources": resources })), wanted[..1]);
         }
     }
 }

@@ -1,11 +1,15 @@
 //! Decides with which role the resources of a stack are changed (requirement U9).
 //!
 //! CDK names an execution role for CloudFormation in each stack. cdkd uses that role only if it matches one of the patterns in the
-//! parameter `StackRoles` of the installation (`allowed`). Otherwise it uses its own role.
+//! parameter `StackRoles` of the installation (`allowed`). Its own role stands in only for that of
+//! `cdk bootstrap`, which every app names by default.
 
 use super::stacks::glob::glob_matches;
 use super::stacks::selection::SelectedStack;
+use crate::error::{Code, Error};
 use crate::name::RoleArn;
+use crate::next_command::NextCommand;
+use crate::text::one_line;
 
 /// Whether one of the installation's patterns matches a role. As in a policy of IAM, `*` also matches the slashes of a path.
 pub fn is_allowed(role: &RoleArn, allowed: &[String]) -> bool {
@@ -19,24 +23,27 @@ impl SelectedStack {
         is_allowed(&role, allowed).then_some(role)
     }
 
-    /// Returns a warning if the app has chosen a role that the installation does not allow. The execution role of `cdk bootstrap` gets no
-    /// warning, because every app names it by default.
-    pub fn role_warning(&self, allowed: &[String]) -> Option<String> {
-        if self.allowed_role(allowed).is_some() {
-            return None;
-        }
+    /// Returns an error if the app has chosen a role that the installation does not allow. The role of cdkd may have
+    /// more permissions, so it must not stand in.
+    pub fn refusal_of_role(&self, allowed: &[String]) -> Option<Error> {
         let named = self.named_role()?;
         let bootstrap_role = format!("**:role/cdk-*-cfn-exec-role-{}-{}", self.account, self.region);
-        if glob_matches(&bootstrap_role, &named) {
+        if self.allowed_role(allowed).is_some() || glob_matches(&bootstrap_role, &named) {
             return None;
         }
 
-        Some(format!(
-            "stack `{}` is deployed with the role of cdkd, not with its own execution role {named}, so \
-             the deploy may have more permissions than you intended. To use the stack's own role, add \
-             its ARN to the parameter `StackRoles` of cdkd's installation",
-            self.name
-        ))
+        let named = one_line(&named);
+        let message =
+            format!("stack `{}` names the execution role {named}, which cdkd may not use", self.name);
+        let mut roles: Vec<&str> =
+            allowed.iter().map(|role| role.trim()).filter(|role| !role.is_empty()).collect();
+        roles.push(&named);
+        let hint = format!(
+            "an administrator allows it with {}. To deploy with the role of cdkd instead, remove \
+             `cloudFormationExecutionRole` from the stack's synthesizer",
+            NextCommand::install().with_parameter("StackRoles", &roles.join(","))
+        );
+        Some(Error::new(Code::InvalidInput, message).hint(hint))
     }
 
     /// Returns the execution role that the app names, with its placeholders replaced.
@@ -65,7 +72,7 @@ mod tests {
     fn u9_a_role_is_used_if_it_is_allowed_and_only_a_chosen_one_is_missed() {
         let of = |name: &str| format!("arn:${{AWS::Partition}}:iam::${{AWS::AccountId}}:role/{name}");
         let standard = of("cdk-hnb659fds-cfn-exec-role-${AWS::AccountId}-${AWS::Region}");
-        for (named, allowed, is_used, warns) in [
+        for (named, allowed, is_used, is_refused) in [
             (None, "*", false, false),
             (Some(standard.clone()), "", false, false),
             (Some(standard), "arn:aws:iam::123456789012:role/cdk-*-us-east-1", true, false),
@@ -91,8 +98,8 @@ mod tests {
                 AssemblyReader::read(request, |path| files.get(path).cloned()).unwrap().stacks.remove(0);
             let allowed = [allowed.to_owned()];
             assert_eq!(
-                (stack.allowed_role(&allowed).is_some(), stack.role_warning(&allowed).is_some()),
-                (is_used, warns),
+                (stack.allowed_role(&allowed).is_some(), stack.refusal_of_role(&allowed).is_some()),
+                (is_used, is_refused),
                 "{named:?}"
             );
         }

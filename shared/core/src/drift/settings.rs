@@ -6,21 +6,13 @@
 
 use serde_json::Value;
 
-use crate::address::ResourceAddress;
 use crate::schema;
 use crate::stack_plan::identity::mentions_physical_id;
 use crate::state::ResourceState;
 
-/// Returns the properties of the custom resource `state` that contain the id or ARN of `deleted`, which has the given
-/// `address`. Returns none unless the custom resource depends on it.
-pub fn properties_that_name<'s>(
-    state: &'s ResourceState,
-    address: &ResourceAddress,
-    deleted: &ResourceState,
-) -> Vec<&'s str> {
-    let is_dependent_custom_resource =
-        schema::is_custom(state.type_name()) && state.depends_on().any(|dependency| dependency == address);
-    if !is_dependent_custom_resource {
+/// Returns the properties of `state` that contain the id or ARN of `deleted`. Returns none unless it is a custom resource.
+pub fn properties_that_name<'s>(state: &'s ResourceState, deleted: &ResourceState) -> Vec<&'s str> {
+    if !schema::is_custom(state.type_name()) {
         return Vec::new();
     }
 

@@ -43,8 +43,12 @@ struct Inner {
     hint_destroys_consumers: bool,
 }
 
-/// The detail of an error that has the last lines of a handler's log, or the reasons for which tasks have stopped.
+/// The detail of an error that has the reasons for which tasks have stopped. A client puts the last lines of a handler's
+/// log there.
 pub const DIAGNOSIS: &str = "diagnosis";
+
+/// The detail of an error that says where the handler of a custom resource has logged.
+pub const HANDLER_LOG: &str = "handlerLog";
 
 /// The result of every function in cdkd that can fail.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

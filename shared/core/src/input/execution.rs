@@ -147,6 +147,8 @@ pub struct StartDeploy {
     pub recreate: Vec<String>,
     /// The names and patterns of the resources whose data the deploy may lose.
     pub allow_data_loss: Vec<String>,
+    /// The changes that need no approval, in the form of `--allow-change`.
+    pub allow_change: Vec<String>,
     /// The tags of all stacks, instead of those in the assembly.
     pub stack_tags: BTreeMap<String, String>,
     /// Topics to notify beside those in the assembly.

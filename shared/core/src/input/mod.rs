@@ -2,6 +2,7 @@
 //!
 //! The submodules have the types of the inputs. Start with `execution`.
 
+pub mod allowed_changes;
 pub mod commit;
 pub mod execution;
 pub mod expiry;

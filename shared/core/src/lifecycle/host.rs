@@ -105,6 +105,14 @@ pub trait Host {
         probed: ProbedResource<'a>,
     ) -> Pending<'a, Result<Map<String, Value>>>;
 
+    /// Puts texts that may be secrets into the attribute store of a resource. Returns the store's name, and a reference
+    /// for each text.
+    fn keep_texts<'a>(
+        &'a self,
+        state: &'a ResourceState,
+        texts: &'a [String],
+    ) -> Pending<'a, Result<(String, Vec<String>)>>;
+
     /// Deletes an [attribute store](crate::secrets::attribute_store), unless it is gone.
     fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>>;
 

@@ -7,6 +7,8 @@
 //!
 //! Source: Amazon ECS Developer Guide, "Task definition parameters".
 
+use std::collections::BTreeSet;
+
 use super::{Image, Values, Variable, argument_list, field, items, plain, refuse_if_set, unsupported};
 use crate::error::{Code, Error, Result};
 use crate::value::{Node, Piece, Secret, Text};
@@ -25,6 +27,9 @@ const UNSUPPORTED_SETTINGS: &[&str] = &[
 pub struct Task {
     /// The containers in start order: each comes after the containers that it depends on.
     pub containers: Vec<Container>,
+    /// The position of the first container whose end no other awaits. All later ones join its network, so that they
+    /// reach each other at `localhost`, as in ECS.
+    pub network_owner: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +102,7 @@ impl Task {
         for definition in items(field(&values.properties, "ContainerDefinitions")) {
             unsorted.push(read_container(values, definition)?);
         }
-        let containers = in_start_order(unsorted)?;
+        let mut containers = in_start_order(unsorted)?;
 
         if !containers.iter().any(|container| container.is_essential) {
             return Err(Error::new(
@@ -105,8 +110,27 @@ impl Task {
                 format!("`{}` has no essential container", values.resource.name),
             ));
         }
-        Ok(Self { containers })
+
+        let network_owner = containers.iter().position(|it| !is_awaited_to_end(it, &containers)).unwrap_or(0);
+        let owner_started = (containers[network_owner].name.clone(), Condition::Start);
+        for container in &mut containers[network_owner + 1..] {
+            if !container.depends_on.iter().any(|(name, _)| *name == owner_started.0) {
+                container.depends_on.push(owner_started.clone());
+            }
+        }
+        Ok(Self { containers, network_owner })
     }
+
+    pub fn ports(&self) -> BTreeSet<u16> {
+        self.containers.iter().flat_map(|container| &container.ports).copied().collect()
+    }
+}
+
+fn is_awaited_to_end(container: &Container, all: &[Container]) -> bool {
+    let mut conditions = all.iter().flat_map(|other| &other.depends_on);
+    conditions.any(|(name, condition)| {
+        *name == container.name && matches!(condition, Condition::Complete | Condition::Success)
+    })
 }
 
 /// Refuses volumes whose data lives outside the task, such as a folder of the host or an EFS file system.

@@ -1,7 +1,7 @@
 //! Keeps secrets out of the state record when a custom resource returns them as attributes.
 //!
-//! An attribute is treated as a secret if the handler has set `NoEcho`, if it repeats a known secret, or if it looks
-//! like a credential, such as `Password`. Its value then goes to the resource's *attribute store* in Secrets Manager,
+//! An attribute is treated as a secret if the handler has set `NoEcho`, if it repeats a known secret, if the app
+//! uses it as one, or if it looks like a credential, such as `Password`. Its value then goes to the resource's *attribute store* in Secrets Manager,
 //! and the record gets a reference or a mask. [`Response::conceal`] does that for each response.
 //!
 //! For example, a handler returns `Host` and `Password`. The record gets `Host` as it is, and a reference to the store
@@ -105,7 +105,12 @@ impl Response<'_> {
 
         // First the attributes that look like credentials are hidden, and then the known secrets.
         let mut concealed = data.clone();
-        self.state.edit_credentials(&mut concealed, |name, text| self.conceal_text(name, text, store));
+        let is_used_as_secret = |name: &str, _: &str| {
+            self.used.iter().any(|used| used.name == name && used.visibility == Visibility::Secret)
+        };
+        self.state.edit_credentials(&mut concealed, &is_used_as_secret, |name, text| {
+            self.conceal_text(name, text, store);
+        });
         let mut concealed = store.conceal_secrets(&concealed, redactor);
 
         // An attribute that was secret in the previous response stays secret, even if the two steps above miss it. For
@@ -183,28 +188,33 @@ impl ResourceState {
     /// Calls `edit` for each plain-text credential in the `data` of this custom resource. A value that equals the
     /// physical id or a property is skipped, because it is visible anyway. Does nothing for a resource that is not
     /// custom, or for CDK's `CfnJson`.
-    pub(crate) fn edit_credentials(&self, data: &mut Value, mut edit: impl FnMut(&str, &mut String)) {
+    fn edit_credentials(
+        &self,
+        data: &mut Value,
+        is_used_as_secret: &dyn Fn(&str, &str) -> bool,
+        mut edit: impl FnMut(&str, &mut String),
+    ) {
         if !schema::is_custom(self.type_name()) || self.type_name() == CFN_JSON {
             return;
         }
 
         let all_attributes = data.clone();
         edit_texts(WHOLE_RESPONSE, data, &mut |name, text| {
-            if self.is_exposed_credential(name, text, &all_attributes) {
+            let is_secret =
+                || is_credential(self.properties(), name, &all_attributes) || is_used_as_secret(name, text);
+            if self.is_exposed(name, text) && is_secret() {
                 edit(name, text);
             }
         });
     }
 
-    /// Whether a text of the attribute `name` is a credential that still has to be hidden.
-    fn is_exposed_credential(&self, name: &str, text: &str, all_attributes: &Value) -> bool {
+    /// Whether a text of the attribute `name` still has to be hidden if it is a credential.
+    fn is_exposed(&self, name: &str, text: &str) -> bool {
         let is_hidden = refers_to_store(text) || text.contains(MASK);
-        if is_hidden || cannot_be_credential(text) {
+        if is_hidden || cannot_be_credential(text) || self.is_public(name) {
             return false;
         }
-        if self.is_public(name) || !is_credential(self.properties(), name, all_attributes) {
-            return false;
-        }
+
         let is_visible_anyway =
             self.id().as_str() == text || json::strings(self.properties()).any(|property| property == text);
         !is_visible_anyway
@@ -213,12 +223,20 @@ impl ResourceState {
     /// Returns the names and the values of the recorded attributes that are credentials in plain text, and are not
     /// marked as public. An earlier version of cdkd may have recorded such attributes.
     pub fn exposed_credentials(&self) -> Vec<(String, String)> {
+        self.exposed_credentials_or(&|_, _| false)
+    }
+
+    /// Also returns the attributes for whose name and text `is_used_as_secret` is true.
+    pub(crate) fn exposed_credentials_or(
+        &self,
+        is_used_as_secret: &dyn Fn(&str, &str) -> bool,
+    ) -> Vec<(String, String)> {
         let mut exposed = Vec::new();
         if schema::is_custom(self.type_name())
             && let Some(attributes) = self.stored_attributes()
         {
             // The copy is only visited, not changed.
-            self.edit_credentials(&mut attributes.clone(), |name, text| {
+            self.edit_credentials(&mut attributes.clone(), is_used_as_secret, |name, text| {
                 exposed.push((name.to_owned(), text.clone()));
             });
         }

@@ -1,27 +1,27 @@
-//! Finds the cause of a failed call where the message of AWS does not give it. For a custom resource, it reads the
-//! handler's log. For an ECS service, it reads why the tasks have stopped.
+//! Finds the cause of a failed call where the message of AWS does not give it. [`diagnose`] returns a detail for the
+//! error, or nothing if AWS refuses its reads. `functions/provision/src/diagnosis.rs` calls it, and implements `Sources`.
 //!
-//! [`diagnose`] returns a few lines, with secrets masked, which are added to the error. If AWS refuses these reads, it
-//! returns nothing. `functions/provision/src/diagnosis.rs` calls it, and implements `Sources`.
-//!
-//! - `handler_log` reads the log of a handler, and `invocations` finds the lines of the call in it.
-//! - `stopped_tasks` asks ECS why tasks have stopped.
+//! - `handler_log` finds out where the handler of a custom resource logs. A log may have any secret, so only its place
+//!   is stored. `cdkdctl` reads it with the permissions of its caller, and `invocations` finds the lines of the call.
+//! - `stopped_tasks` asks ECS why the tasks of a service have stopped.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use regex_lite::Regex;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use self::handler_log::handler_log;
-pub use self::handler_log::secret_arns;
+pub use self::handler_log::{HandlerLog, LogReader, secret_arns};
 use self::stopped_tasks::stop_reasons;
 use super::{Intent, Progress, Status};
 use crate::direct_calls::{Operation, ServiceRequest};
+use crate::error::{DIAGNOSIS, Error, HANDLER_LOG};
 use crate::name::Region;
 use crate::resource_types::ECS_SERVICE;
 use crate::text::clipped;
+use crate::timestamp::Timestamp;
 use crate::value::MASK;
+use crate::value::Secret;
 
 mod handler_log;
 mod invocations;
@@ -31,8 +31,6 @@ mod stopped_tasks;
 const MAX_LINES: usize = 12;
 /// The maximum number of characters of a line.
 const MAX_LINE_LENGTH: usize = 240;
-/// How often a log is read until it has the end of the invocation. CloudWatch Logs needs some seconds for it.
-const MAX_LOG_READS: u32 = 5;
 /// The margin for clocks that differ.
 const CLOCK_SKEW: Duration = Duration::from_secs(1);
 
@@ -59,36 +57,49 @@ pub trait Sources {
     /// Sends a request. The error is the code with which it is refused.
     fn ask(&self, request: ServiceRequest, region: &Region) -> impl Future<Output = Result<Value, String>>;
 
-    /// Waits for about a second.
-    fn pause(&self) -> impl Future<Output = ()>;
+    fn now(&self) -> Timestamp;
 
-    /// Reads a secret or an SSM parameter, so that it is masked too. Returns whether it could be read.
-    fn learn(&self, arn: &str) -> impl Future<Output = bool>;
+    /// Returns the secrets that the invocation has read, which the handler may have got.
+    fn known_secrets(&self) -> Vec<Secret>;
 
     /// Masks the secrets that the call has sent.
     fn redacted(&self, text: &str) -> String;
 }
 
-/// Returns the lines that explain a failed call, in chronological order.
+/// What explains a failed call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Diagnosis {
+    /// Lines with secrets masked, in chronological order.
+    Lines(Vec<String>),
+    HandlerLog(HandlerLog),
+}
+
+impl Diagnosis {
+    pub(crate) fn add_to(self, error: Error) -> Error {
+        match self {
+            Self::Lines(lines) => error.detail(DIAGNOSIS, lines),
+            Self::HandlerLog(log) => error.detail(HANDLER_LOG, json!(log)),
+        }
+    }
+}
+
 pub async fn diagnose(
     sources: &impl Sources,
     region: &Region,
     intent: &Intent,
     progress: &Progress,
-) -> Vec<String> {
-    let Status::Failed { code, .. } = &progress.status else { return Vec::new() };
-    let text = match code.as_str() {
-        // The handler has just responded, so its last lines may not be in the log yet.
-        "HandlerFailed" => handler_log(sources, intent, MAX_LOG_READS).await,
-        // The handler's time is up, so its log has had time to arrive, and one read is enough.
-        "HandlerSilent" => handler_log(sources, intent, 1).await,
-        _ if intent.type_name == ECS_SERVICE && intent.operation != Operation::Delete => {
-            stop_reasons(sources, region, intent, progress.identifier.as_ref()).await
-        }
-        _ => None,
-    };
+) -> Option<Diagnosis> {
+    let Status::Failed { code, .. } = &progress.status else { return None };
+    if ["HandlerFailed", "HandlerSilent"].contains(&code.as_str()) {
+        return HandlerLog::locate(sources, intent).await.map(Diagnosis::HandlerLog);
+    }
+    if intent.type_name != ECS_SERVICE || intent.operation == Operation::Delete {
+        return None;
+    }
+    let reasons = stop_reasons(sources, region, intent, progress.identifier.as_ref()).await?;
     // The secrets are masked before the text is cut, because a secret may span lines and would then not be recognized.
-    text.map_or_default(|text| last_lines(&sources.redacted(&text)))
+    let lines = last_lines(&sources.redacted(&reasons));
+    (!lines.is_empty()).then_some(Diagnosis::Lines(lines))
 }
 
 /// Masks sensitive values, and returns the last lines of the text, shortened.

@@ -19,6 +19,7 @@ use super::{Intent, Open, Progress, ProviderResult, Sent, Status, refusal};
 use crate::direct_calls::{NOT_STABILIZED, Next, ServiceRequest, ServiceResult, Task};
 use crate::error::Result;
 use crate::name::{PhysicalId, ResourceType};
+use crate::provider::diagnosis::Diagnosis;
 use crate::state::ResourceState;
 use crate::timestamp::Timestamp;
 
@@ -68,9 +69,9 @@ pub trait Provider {
         Box::pin(ready(()))
     }
 
-    /// Returns lines that explain a failed call better than its message, without secrets.
-    fn diagnose<'a>(&'a self, _intent: &'a Intent, _failure: &'a Progress) -> Pending<'a, Vec<String>> {
-        Box::pin(ready(Vec::new()))
+    /// Returns what explains a failed call better than its message, without secrets.
+    fn diagnose<'a>(&'a self, _intent: &'a Intent, _failure: &'a Progress) -> Pending<'a, Option<Diagnosis>> {
+        Box::pin(ready(None))
     }
 
     /// Returns the model of a resource, or `None` if it does not exist.

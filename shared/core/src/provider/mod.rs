@@ -10,6 +10,7 @@ mod choice;
 pub mod custom;
 pub mod custom_attributes;
 pub mod diagnosis;
+pub mod exposed_attributes;
 mod identifiers;
 mod interface;
 mod request;

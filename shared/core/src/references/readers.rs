@@ -76,6 +76,16 @@ impl<'r> Reader<'r> {
         self.reads.may_have(self.read, values)
     }
 
+    /// Whether the reader is known to have this value.
+    pub(crate) fn has_value(&self, value: &Value) -> bool {
+        self.reads.read_values.get(&self.read.id()).is_some_and(|digests| digests.contains(&digest(value)))
+    }
+
+    /// Whether the reader has this value, or one that is not recorded.
+    pub(crate) fn may_have_value(&self, value: &Value) -> bool {
+        self.may_have(&ReadValues::from([(self.read.id(), [digest(value)].into())]))
+    }
+
     /// Compares the values that the reader has with a value of the output, or with its absence.
     pub fn compare(&self, value: Option<&Value>) -> Match {
         self.reads.compare(self.read, value)
@@ -245,11 +255,8 @@ impl<'r> Downstream<'r> {
         importers
     }
 
-    /// Refuses the deletes of the producer while one of the stacks may have an old value.
-    ///
-    /// # Errors
-    /// Returns `StackHasActiveImportsError`.
-    pub fn check(&self, outputs: &Outputs) -> Result<()> {
+    /// Returns the stacks that may have an old value.
+    pub(crate) fn outdated(&self, outputs: &Outputs) -> BTreeSet<&'r RecordKey> {
         let mut outdated = self.outdated_importers();
         for reader in self.readers() {
             // A reader is outdated if it has another value (`Different`), and also if its record does not say which
@@ -258,6 +265,15 @@ impl<'r> Downstream<'r> {
                 outdated.insert(reader.key);
             }
         }
+        outdated
+    }
+
+    /// Refuses the deletes of the producer while one of the stacks may have an old value.
+    ///
+    /// # Errors
+    /// Returns `StackHasActiveImportsError`.
+    pub fn check(&self, outputs: &Outputs) -> Result<()> {
+        let outdated = self.outdated(outputs);
         if outdated.is_empty() {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use super::handover::{Handover, choose_handover, import_definition};
 use super::limits::{check_counts, check_length, is_large, pack};
 use super::policy_copies::inline_policies;
 use super::resources::ImportPlanner;
-use super::stack_policy::PROTECTED;
+use super::stack_policy::{FROZEN, PROTECTED};
 use super::{
     AddedStatements, Deployed, Effects, HandBack, ImportedResource, MovedResource, Observed, lookups,
     policy_after_release,
@@ -133,10 +133,13 @@ fn build_import_template(
 ) -> Value {
     let mut template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
 
-    let protected = record.resource_states().filter(|(_, state)| state.is_protected());
-    let protected: Vec<&str> = protected.map(|(logical_id, _)| logical_id.as_str()).collect();
-    if !protected.is_empty() {
-        template["Metadata"][PROTECTED] = json!(protected);
+    let is_protected: fn(&ResourceState) -> bool = ResourceState::is_protected;
+    for (key, is_listed) in [(PROTECTED, is_protected), (FROZEN, ResourceState::is_frozen)] {
+        let listed = record.resource_states().filter(|(_, state)| is_listed(state));
+        let ids: Vec<&str> = listed.map(|(logical_id, _)| logical_id.as_str()).collect();
+        if !ids.is_empty() {
+            template["Metadata"][key] = json!(ids);
+        }
     }
 
     effects.add_to(&mut template);

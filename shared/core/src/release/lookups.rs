@@ -8,9 +8,10 @@
 use serde_json::{Map, Value, json};
 
 use super::Deployed;
+use crate::json::is_function_call;
 use crate::provider::single_resource_stack::fixed_stack_name;
 use crate::resource_types::facts;
-use crate::stack_plan::live::properties::{has_hidden_text, is_function_call};
+use crate::stack_plan::live::properties::has_hidden_text;
 use crate::state::Record;
 
 /// Returns the name and the declaration of each template parameter whose value comes from Parameter Store.

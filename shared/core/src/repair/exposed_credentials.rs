@@ -22,19 +22,18 @@ use crate::address::ResourceAddress;
 use crate::json::{edit_strings, strings};
 use crate::protocol::recorded::{all_recorded, put};
 use crate::provider::custom_attributes::{edit_texts, hidden_keys, replace_credential};
-use crate::schema::{self, names_in};
+use crate::provider::exposed_attributes::{depends_on, exposed_in, resource_names};
+use crate::schema;
 use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::stack_plan::changes::snapshots::keep_snapshots_current;
 use crate::state::{Change, Record, ResourceState};
 
 /// Returns the custom resources that have a plaintext credential, or a reference in an object key, in their attributes.
 pub(crate) fn resources_to_repair(record: &Record) -> Vec<ResourceAddress> {
-    let damaged = record.resource_states().filter(|(_, state)| needs_repair(state));
+    let damaged = record.resource_states().filter(|(address, state)| {
+        !exposed_in(record, address, state).is_empty() || !hidden_keys(state).is_empty()
+    });
     damaged.map(|(address, _)| address.clone()).collect()
-}
-
-fn needs_repair(state: &ResourceState) -> bool {
-    !state.exposed_credentials().is_empty() || !hidden_keys(state).is_empty()
 }
 
 /// Infers from the record how the template uses each plaintext credential of a resource: whether it is part of a resource name, and
@@ -44,11 +43,10 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
     let Some((address, _)) = entry else { return Vec::new() };
 
     let dependent_values = dependent_values(record, address);
-    let resource_names: Value =
-        record.resource_states().map(|(_, other)| names_in(other.type_name(), other.properties())).collect();
+    let resource_names = resource_names(record);
 
     let mut uses = Vec::new();
-    for (name, credential) in state.exposed_credentials() {
+    for (name, credential) in exposed_in(record, address, state) {
         // AWS shows the name of a resource to everybody. A value that is part of a bucket's name, for example, is
         // therefore no secret, and stays in plain text.
         let is_in_name = strings(&resource_names).any(|text| text.contains(&credential));
@@ -93,10 +91,6 @@ fn appears_alone(piece: &str, credential: &str, dependent_values: &Value) -> boo
         return false;
     }
     strings(dependent_values).any(|text| text.contains(piece) && !text.contains(credential))
-}
-
-fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
-    state.depends_on().any(|dependency| dependency == address)
 }
 
 /// Returns the changes that record the repaired attributes of the custom resource at `address`. `concealed` has these

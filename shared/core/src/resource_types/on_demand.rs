@@ -36,7 +36,7 @@ impl OnDemand {
         }
     }
 
-    /// Replaces the capacity by the on-demand mode in the properties for the state record, so that the next deploy sees the change of
+    /// Replaces the capacity by the on-demand mode in the properties of an imported resource, so that its update changes
     /// the mode.
     pub fn record_in(self, properties: &mut Value) {
         if let Some(properties) = properties.as_object_mut() {

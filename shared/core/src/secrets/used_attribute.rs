@@ -8,7 +8,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::chance::names_credential;
+use crate::json::is_function_call;
 use crate::name::LogicalId;
+use serde_json::Value;
 
 /// An attribute that a template uses, and that cannot be read from its resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +38,29 @@ pub enum Visibility {
     /// Only the parts that are visible elsewhere anyway are recorded in plain text.
     #[default]
     IfVisible,
-    /// It is a secret that AWS has generated.
+    /// AWS has generated it as a secret, or the app uses it as one.
     Secret,
+}
+
+/// Returns the properties that take a secret, at any depth: `SecretString`, the variable `DB_PASSWORD`, or the `Value`
+/// of a list item with such a `Name`. It works on the expressions of a template, and on recorded properties.
+pub(crate) fn secret_properties(properties: &Value) -> Vec<&Value> {
+    let mut found = Vec::new();
+    let mut to_visit = vec![properties];
+    while let Some(value) = to_visit.pop() {
+        match value {
+            Value::Array(items) => to_visit.extend(items),
+            Value::Object(members) => {
+                let is_secret_item = value["Name"].as_str().is_some_and(names_credential);
+                for (key, member) in members {
+                    // An object such as `Credentials` also has settings, so its members are judged by their own keys.
+                    let is_text = member.is_string() || member.as_object().is_some_and(is_function_call);
+                    let takes_secret = names_credential(key) || (is_secret_item && key == "Value");
+                    if takes_secret && is_text { found.push(member) } else { to_visit.push(member) }
+                }
+            }
+            _ => {}
+        }
+    }
+    found
 }

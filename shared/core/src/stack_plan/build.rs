@@ -374,10 +374,8 @@ impl Planner<'_> {
         let tags = self.tree.tags(&address.stack(), self.value_sources())?;
         let are_all_values_known = desired.unknown().is_none();
 
-        let state_for_rollback = self.state_for_rollback(state);
-        let compared_state = state_for_rollback.as_ref().or(state);
         let ComparableProperties { before, assumed_before, desired } =
-            self.comparable_properties(schema, compared_state, desired, &tags);
+            self.comparable_properties(schema, state, desired, &tags);
 
         // The two comparisons differ only if the record has masked values. `as_stored` counts `user:***` and `user:abc`
         // as different, and `change` counts them as equal.
@@ -454,17 +452,6 @@ impl Planner<'_> {
             step.policy = Some(replacement_policy(policy_in_template, old, &resource.type_name));
         }
         Ok(Some(Step { repoints, may_replace, ..step }))
-    }
-
-    /// Returns the state with which a rollback compares the template, if that is not the recorded one.
-    ///
-    /// When the update of a custom resource times out, its handler may still apply the update later. The record then
-    /// keeps the attempted properties, so that the right values are sent again. A rollback often follows a cancellation
-    /// at once, while the handler is still working. So a rollback compares without the attempted properties, and leaves
-    /// them to the next deploy.
-    fn state_for_rollback(&self, recorded: Option<&ResourceState>) -> Option<ResourceState> {
-        let is_rollback = self.rollback_resources.is_some();
-        if is_rollback { recorded?.without_unanswered_update() } else { None }
     }
 
     /// Brings the recorded and the `evaluated` properties into the same form. `tags` are those of the stack.

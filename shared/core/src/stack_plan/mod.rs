@@ -121,6 +121,8 @@ pub struct Plan {
     pub inferred: Provenances,
     /// The responses of custom resources that a repair has recovered, and that the deploy has to record.
     pub restored_responses: restored_response::RestoredResponses,
+    /// The outputs that other stacks of the run use as secrets.
+    pub secret_outputs: Vec<String>,
     /// The resources that were moved here, by this run or by one that has not succeeded.
     pub moved_resources: Vec<ResourceAddress>,
     /// What happens to the proxy stack, a CloudFormation stack that offers this stack's exports to other CloudFormation stacks.
@@ -154,6 +156,7 @@ impl Plan {
             untraced: Vec::new(),
             inferred: Provenances::new(),
             restored_responses: BTreeMap::new(),
+            secret_outputs: Vec::new(),
             moved_resources: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),

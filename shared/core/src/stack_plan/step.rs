@@ -116,6 +116,16 @@ pub struct Step {
     /// creates an empty resource instead of reusing it.
     #[serde(skip)]
     pub leaves_behind: Option<PhysicalId>,
+    /// Whether an `Adopt` step also updates the resource where it differs from the template.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub updates_imported: bool,
+    /// For such a step, the properties that the resource has, with possible secrets hidden. It is empty if they cannot be
+    /// read before the deploy.
+    #[serde(skip)]
+    pub found: Option<Value>,
+    /// For such a step, a property whose new value may make AWS delete data sooner.
+    #[serde(skip)]
+    pub lessened_retention: Option<String>,
 }
 
 /// Reads the policy of a step. Plans of earlier versions of cdkd may have one that only another tool knows, which retains.
@@ -159,6 +169,9 @@ impl Step {
             is_exposed: false,
             has_empty_successor: false,
             leaves_behind: None,
+            updates_imported: false,
+            found: None,
+            lessened_retention: None,
         }
     }
 
@@ -186,6 +199,11 @@ impl Step {
         self.identifier.as_ref().ok_or_else(|| {
             Error::new(Code::InternalError, format!("the step `{}` has no physical id", self.id))
         })
+    }
+
+    /// Returns the properties that the resource has before the step, if it exists.
+    pub(crate) fn properties_before(&self) -> Option<&Value> {
+        self.found.as_ref().or_else(|| self.before.as_ref().map(ResourceState::properties))
     }
 
     /// Whether the step replaces its resource because `--recreate` names it.

@@ -611,7 +611,8 @@ fn an_existing_resource_is_adopted_instead_of_created() {
         let mut plan = case.plan().unwrap();
         let existing = IndexMap::from([(logical_id.into(), physical_id.into())]);
         let account = "123456789012".parse().unwrap();
-        adopt_existing(&mut plan, &account, &case.record, &existing).map_err(|error| error.to_string())?;
+        adopt_existing(&mut plan, &account, &case.record, &existing, false)
+            .map_err(|error| error.to_string())?;
         let adopted = plan.applies.iter().filter(|step| step.operation == Operation::Adopt);
         Ok::<_, String>(adopted.filter_map(|step| step.identifier.clone()).collect::<Vec<_>>())
     };

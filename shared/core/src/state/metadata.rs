@@ -49,6 +49,8 @@ pub(crate) struct OwnMetadata {
     pub stack: Field<String>,
     /// Set if the stack policy of an adopted stack protected the resource from being replaced or deleted.
     pub protected: Field<bool>,
+    /// Set if that stack policy denied updates of the resource in place.
+    pub frozen: Field<bool>,
     /// The logical id that a moved resource has in its single-resource stack.
     pub id_in_stack: Field<String>,
     /// The Cloud Control resources that make up this resource, such as one inline policy for each role of an `AWS::IAM::Policy`.
@@ -83,6 +85,15 @@ pub(crate) struct OwnMetadata {
     /// By property, the value that AWS keeps although the template no longer sets it. If it may be a secret,
     /// `(not shown)` and the nonce of the run that has left it stand in its place.
     pub kept_values: Field<Object>,
+    /// The properties that a single imported resource had at its import, for a rollback. A text that may be a secret is a
+    /// reference to the attribute store.
+    pub imported_with: Field<Object>,
+    /// The properties that an update sets after an import, and whose earlier values AWS does not return.
+    pub unknown_at_import: List<String>,
+    /// Set if the resource differed from its template, and its import has left that to the next deploy.
+    pub imported_only: Field<bool>,
+    /// The run that has first overwritten the properties in which an imported resource differed from its template.
+    pub import_overwritten_by: Field<String>,
     /// Set while the create has not ended.
     pub unfinished: Field<bool>,
     /// The token of the Cloud Control request for a resource that is usable, but on which AWS still works.

@@ -525,6 +525,9 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
         is_exposed: false,
         has_empty_successor: false,
         leaves_behind: None,
+        updates_imported: false,
+        found: None,
+        lessened_retention: None,
     }
 }
 

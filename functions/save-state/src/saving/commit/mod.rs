@@ -20,6 +20,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, unlock_stack};
 use cdkd_core::run::documents::alarms::{Interrupted, RolledBackStack};
 use cdkd_core::run::documents::assets::StackAssets;
+use cdkd_core::run::documents::result::Outcome;
 use cdkd_core::run::documents::result::{Ended, StackSummary};
 use cdkd_core::run::steps::alarm_monitoring::error_after_alarm;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
@@ -98,8 +99,18 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         };
         let _sent = record_saved.send(());
 
-        let (stack, deleted) =
-            futures::join!(documents.write_of(&stack, &ended), revisions.delete(&obsolete));
+        let mark_deployed = async {
+            let is_deployed = matches!(ended.summary.outcome, Outcome::Deployed | Outcome::DeletesPending);
+            if is_deployed { invocation.state.lost_records().mark_deployed(&key).await } else { Ok(()) }
+        };
+        let (stack, deleted, marked) =
+            futures::join!(documents.write_of(&stack, &ended), revisions.delete(&obsolete), mark_deployed);
+        if let Err(error) = marked {
+            tracing::warn!(
+                error = error.message(),
+                "the stack could not be marked as deployed; the next deploy marks it"
+            );
+        }
         if let Err(error) = deleted {
             tracing::warn!(
                 error = error.message(),

@@ -44,7 +44,7 @@ pub(super) async fn commit_deploy(
     // So far the records change only in memory.
     let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
     let plan = &planned.plan;
-    let mut warnings = commit::warnings(plan, &planned.stack, &evaluation, &records.record, &steps);
+    let mut warnings = commit::warnings(plan, &evaluation, &records.record, &steps);
 
     let has_pending_deletes = commit::commit(&mut records, plan, &evaluation, cleaned);
     // This tells `finish` that no custom resource handler can have left a response to delete for this stack.
@@ -173,6 +173,7 @@ pub(super) async fn commit_destroy(
 async fn delete_records(session: &Session, records: &mut StackRecordStore) -> Result<Option<String>> {
     // The revisions are deleted first. If this invocation dies in between, the record is still there and leads the next
     // run to the remaining revisions.
+    session.invocation.state.lost_records().unmark_deployed(&session.key).await?;
     let revisions = session.invocation.state.revisions(&session.key);
     if session.run.operation == RunOperation::Destroy {
         revisions.delete(&revisions.list_all().await?).await?;

@@ -25,11 +25,13 @@ mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::store::Condition;
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::revision::log::listed_folder;
 use cdkd_core::revision::lost::{self, Evidence, LostRecord, StoredVersion, Traces, Versions};
+use cdkd_core::revision::lost::{DEPLOYED_MARKERS, deployed_marker};
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::timestamp::Timestamp;
@@ -68,7 +70,38 @@ impl<'a> LostRecords<'a> {
         let folder_of_stack = key.templates(&settings.prefix);
         let listed = self.state.aws.store.list(&settings.state_bucket, &folder_of_stack).await?;
         let objects = listed.into_iter().map(|object| (object.key, object.modified)).collect();
-        Ok(Traces::new(key, &settings.prefix, objects))
+        let mut traces = Traces::new(key, &settings.prefix, objects);
+        if traces.is_empty() {
+            traces.is_wiped =
+                self.state.aws.store.is_listed(&settings.runs_bucket, &deployed_marker(key)).await?;
+        }
+        Ok(traces)
+    }
+
+    /// Notes outside of the state bucket that a stack is deployed, so that it does not look new if that bucket is lost.
+    pub async fn mark_deployed(self, key: &RecordKey) -> Result<()> {
+        let (store, bucket) = (&self.state.aws.store, &self.state.settings.runs_bucket);
+        store.put(bucket, &deployed_marker(key), b"{}".to_vec(), Condition::Always).await.map(drop)
+    }
+
+    /// Undoes [`Self::mark_deployed`]. Call it before the traces of the stack are deleted.
+    pub async fn unmark_deployed(self, key: &RecordKey) -> Result<()> {
+        let keep_current = false;
+        self.state
+            .aws
+            .store
+            .purge(&self.state.settings.runs_bucket, &deployed_marker(key), keep_current)
+            .await
+    }
+
+    /// Returns the stacks that are marked as deployed.
+    async fn marked_stacks(self) -> Result<Vec<RecordKey>> {
+        let markers = self.state.aws.store.list(&self.state.settings.runs_bucket, DEPLOYED_MARKERS).await?;
+        let keys = markers.iter().filter_map(|marker| {
+            let mut segments = marker.key.strip_prefix(DEPLOYED_MARKERS)?.split('/');
+            RecordKey::parse(segments.next()?, segments.next()?).ok()
+        });
+        Ok(keys.collect())
     }
 
     /// Does the check of `refuse_if_lost`, but only if `tree` or `traces` look suspicious. A normal deploy therefore
@@ -169,14 +202,21 @@ impl<'a> LostRecords<'a> {
 
     /// Returns all lost records of the installation.
     pub async fn all(self, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
-        let mut trace_objects_by_stack = self.traces_below(&self.traces_folder()).await?;
+        let folder = self.traces_folder();
+        let (mut trace_objects_by_stack, marked) =
+            futures::try_join!(self.traces_below(&folder), self.marked_stacks())?;
+        for key in &marked {
+            trace_objects_by_stack.entry(key.clone()).or_default();
+        }
+        let marked = &marked;
         // A stack that has a record but no traces is examined too.
         for (key, _) in catalog.records.iter().filter(|(key, _)| !key.stack.is_nested()) {
             trace_objects_by_stack.entry(key.clone()).or_default();
         }
 
         let examinations = trace_objects_by_stack.into_iter().map(|(key, objects)| async move {
-            let traces = Traces::new(&key, &self.state.settings.prefix, objects);
+            let mut traces = Traces::new(&key, &self.state.settings.prefix, objects);
+            traces.is_wiped = traces.is_empty() && marked.contains(&key);
             // The stored records are judged as they are, so the journal is not read.
             let no_journal_changes = &[];
             let is_suspicious = match self.state.other_records().tree(&key, no_journal_changes).await {
@@ -237,7 +277,13 @@ impl<'a> LostRecords<'a> {
     /// Returns the regions in which a stack of this name has traces.
     pub async fn regions_with_traces(self, name: &StackName) -> Result<BTreeSet<Region>> {
         let folder = format!("{}{name}/", self.traces_folder());
-        Ok(self.traces_below(&folder).await?.into_keys().map(|key| key.region).collect())
+        let (with_traces, marked) = futures::try_join!(self.traces_below(&folder), self.marked_stacks())?;
+        Ok(with_traces
+            .into_keys()
+            .chain(marked)
+            .filter(|key| key.stack == *name)
+            .map(|key| key.region)
+            .collect())
     }
 
     /// Lists a folder of traces, and returns the keys and times of the objects for each stack that is not nested. The

@@ -27,6 +27,7 @@ impl LostRecords<'_> {
         };
         let has_succeeded = match store.put(bucket, &object_key, record.to_bytes(), condition).await? {
             Written::Yes(etag) if restored_record.is_deleted_after_write => {
+                self.unmark_deployed(&lost.key).await?;
                 store.delete_matching(bucket, &object_key, &etag).await?
             }
             Written::Yes(_) => true,

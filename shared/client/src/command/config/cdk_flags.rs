@@ -217,12 +217,6 @@ const REFUSED_FLAGS_AND_SETTINGS: &[Refusal] = &[
              calling cdkd, use `--role-arn`",
         ),
     },
-    Refusal {
-        flags: "--allow-change",
-        unless: "",
-        keys: "allowChange",
-        instead: Text("leave it out; `--require-approval` and `--fail-on` always consider all changes"),
-    },
     Refusal { flags: "--execute", unless: "true", keys: "", instead: NO_CHANGE_SETS },
     Refusal {
         flags: "--method -m",

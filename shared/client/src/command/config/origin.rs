@@ -132,6 +132,11 @@ pub fn from_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
         flags.extend(from_key(settings, "tags", "--tags", assignments));
     }
 
+    if list_contains("deploy watch plan", command) {
+        let values = settings.get::<Vec<String>>("allowChange", "a list of strings")?.unwrap_or_default();
+        flags.extend(from_key(settings, "allowChange", "--allow-change", values));
+    }
+
     if list_contains("deploy watch", command) {
         if settings.get_if_valid::<Approval>("requireApproval").is_some() {
             let level = settings.text("requireApproval")?;

@@ -63,7 +63,7 @@ pub struct Deploy {
     /// of date
     #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
     pub plan: Option<String>,
-    /// The changes that need an approval: never, any-change, broadening or destructive
+    /// The changes that need an approval: never, any-change, broadening (the default) or destructive
     #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     require_approval: Option<Approval>,
     /// Approves the changes without a prompt. It gives up no data
@@ -166,7 +166,7 @@ impl Deploy {
                 None => return Ok(None),
             },
         };
-        let mut approver = self.apply_execution_options(&mut request, config);
+        let mut approver = self.apply_execution_options(&mut request, config, terminal);
         // An old installation would ignore a guard such as the refusal of data loss, so `approve` checks the
         // installation first. `watch` skips that check if its previous deploy has used the same state machine.
         approver.is_installation_proven = previous_client.is_some_and(|previous_client| {
@@ -251,7 +251,12 @@ impl Deploy {
 
     /// Adds the execution options, such as rollback and concurrency, to the request. Returns the settings for
     /// approvals.
-    fn apply_execution_options(&self, request: &mut Request, config: &Config) -> Approver {
+    fn apply_execution_options(
+        &self,
+        request: &mut Request,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Approver {
         request.no_early_creates = self.no_early_creates;
         let options = &mut request.input.options;
         options.rollback = !self.no_rollback;
@@ -260,16 +265,18 @@ impl Deploy {
         options.lock_timeout =
             LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
         Approver {
-            approval: self.approval_level(config),
+            approval: self.approval_level(config, terminal),
             has_yes_flag: self.yes,
             is_installation_proven: false,
         }
     }
 
     /// Returns the approval level, or `None` if nothing sets one.
-    fn approval_level(&self, config: &Config) -> Option<Approval> {
+    fn approval_level(&self, config: &Config, terminal: &Terminal) -> Option<Approval> {
         if !self.planning.prune {
-            return self.require_approval;
+            // `cdk watch` needs no approval, and a `watch` that cannot ask could never go on.
+            let is_unattended_watch = self.watch && !terminal.can_ask();
+            return self.require_approval.or(is_unattended_watch.then_some(Approval::Never));
         }
         // `--prune` destroys stacks, so it needs an approval, as `destroy` does. A general `"requireApproval": "never"`
         // in `cdk.json` must not turn that off. So a key or a variable can choose only the stricter `any-change`, while

@@ -6,8 +6,10 @@
 use std::path::{Path, PathBuf};
 
 use cdkd_client::{Error, Result};
+use cdkd_core::input::allowed_changes::AllowedChange;
 use cdkd_core::input::options::Approval;
 use cdkd_core::render::plan::{failure_as_markdown, markdown, page, report_in, security_in};
+use cdkd_core::stack_plan::view::allowed::without_allowed;
 use cdkd_core::stack_plan::view::approval;
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
@@ -54,7 +56,9 @@ impl Plan {
         // With `--ci`, the progress would end up in the comment.
         let terminal = &if self.markdown { terminal.with_progress_on_stderr() } else { terminal.clone() };
         let made = self.make(config, terminal).await;
-        let Some(ended) = made.inspect_err(|error| self.print_failure_comment(error, terminal))? else {
+        let Some((ended, allowed_changes)) =
+            made.inspect_err(|error| self.print_failure_comment(error, terminal))?
+        else {
             return Ok(());
         };
 
@@ -73,20 +77,25 @@ impl Plan {
         {
             write_plan_id(file, &ended)?;
         }
-        self.check_for_failure(&ended.succeeded()?)
+        self.check_for_failure(&ended.succeeded()?, &allowed_changes, terminal)
     }
 
-    /// Makes the plan. Returns `None` with `--print`, which only prints AWS CLI commands.
-    async fn make(&self, config: &Config, terminal: &Terminal) -> Result<Option<Ended>> {
+    /// Returns the plan, and the changes that must not fail it. Returns `None` with `--print`, which only prints AWS CLI commands.
+    async fn make(
+        &self,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<Option<(Ended, Vec<AllowedChange>)>> {
         let mut request = Box::pin(self.planning.request(config, terminal)).await?;
         request.input.options.dry_run = true;
-        request.input.options.fail = self.fail && !self.security_only;
+        let allowed_changes = AllowedChange::parse_all(&request.input.allow_change)?;
+        request.input.options.fail = self.fail && !self.security_only && allowed_changes.is_empty();
         if config.print {
             request.print(config, terminal);
             return Ok(None);
         }
         Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
-        Box::pin(request.plan(terminal)).await.map(Some)
+        Ok(Some((Box::pin(request.plan(terminal)).await?, allowed_changes)))
     }
 
     /// With `--markdown`, prints why there is no plan, so that the pull request still gets a comment.
@@ -121,20 +130,30 @@ impl Plan {
     }
 
     /// Fails if a deploy of the plan would be refused, or if the plan has changes on which the user wants to fail.
-    fn check_for_failure(&self, planned: &Ended) -> Result<()> {
+    fn check_for_failure(
+        &self,
+        planned: &Ended,
+        allowed_changes: &[AllowedChange],
+        terminal: &Terminal,
+    ) -> Result<()> {
         if let Some(refusal) = planned.refusals().into_iter().next() {
             return Err(refusal.into());
         }
 
-        // The run has checked a plain `--fail` itself. `--fail-on`, and `--fail` with `--security-only`, are checked here.
+        // The run has checked a plain `--fail` itself. All else is checked here.
         let fail_on = match self.fail_on {
             Some(fail_on) => fail_on,
             None if self.fail && self.security_only => Approval::Broadening,
+            None if self.fail => Approval::AnyChange,
             None => Approval::Never,
         };
         // The levels are those of `--require-approval`, so the plan fails exactly if it would need an approval at that
         // level.
-        let Some(reason_to_fail) = approval::reason(planned.stack_plans(), fail_on) else { return Ok(()) };
+        let checked = without_allowed(planned.stack_plans(), fail_on, allowed_changes);
+        for notice in &checked.notices {
+            terminal.note(notice);
+        }
+        let Some(reason_to_fail) = approval::reason(&checked.plans, fail_on) else { return Ok(()) };
         Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason_to_fail}"))
             .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
     }

@@ -7,12 +7,14 @@
 //! the template with the state record, finds 30 in both, and changes nothing. Once 60 is saved in the record, the next
 //! deploy sets 30 again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_client::{Client, Machine, Result, Twin};
+use cdkd_client::{Client, Error, Machine, Result, Twin};
+use cdkd_core::Code;
 use cdkd_core::drift::report::CheckedStack;
 use cdkd_core::input::execution::{StartDeploy, StartDrift};
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::next_command::NextCommand;
 use cdkd_core::render::result::{OutputView, view};
 use clap::Args;
 use serde_json::{Value, json};
@@ -204,6 +206,7 @@ impl Drift {
         }
 
         let started_by = show::caller_name(&client.caller).to_owned();
+        let mut configuring_stacks = BTreeSet::new();
         for (region, stacks) in stacks_by_region {
             let stacks: Vec<String> = stacks.into_iter().map(str::to_owned).collect();
             let redeploy = StartDeploy {
@@ -234,7 +237,13 @@ impl Drift {
                 started_by: started_by.clone(),
             };
             terminal.status("recording the drift in cdkd's state, so that the deploy can revert it");
-            run_check(client, Machine::Drift, &json!(input_that_saves_drift), config, terminal).await?;
+            let saved =
+                run_check(client, Machine::Drift, &json!(input_that_saves_drift), config, terminal).await?;
+            let others =
+                checked_stacks(client, &saved).await?.into_iter().flat_map(|stack| stack.configured_by);
+            let is_reverted_too =
+                |key: &RecordKey| input_that_saves_drift.stacks.contains(&key.stack.to_string());
+            configuring_stacks.extend(others.filter(|key| !is_reverted_too(key)));
 
             // The revert is already confirmed, so `run_confirmed` makes a plan only if the installation requires a
             // saved one. If that plan only reverts `confirmed_drift`, the user is not asked again.
@@ -254,6 +263,18 @@ impl Drift {
                 return Err(error);
             }
         }
-        Ok(())
+        require_no_lost_settings(&configuring_stacks)
     }
+}
+
+/// Fails if other stacks had configured a resource that the revert has created again, as with the notifications of a bucket.
+fn require_no_lost_settings(configuring_stacks: &BTreeSet<RecordKey>) -> Result<()> {
+    if configuring_stacks.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<String> = configuring_stacks.iter().map(ToString::to_string).collect();
+    let message =
+        format!("a recreated resource still lacks what custom resources of {} had set", names.join(", "));
+    let hint = format!("run their handlers again with {}", NextCommand::revert_drift(configuring_stacks));
+    Err(Error::with_code(Code::DriftFound, message).hint(hint))
 }

@@ -33,7 +33,7 @@ const OPTIONS_BY_HEADING: [(&str, SpacedNames); 7] = [
     ),
     (
         "Approval and data",
-        "yes require-approval refuse-data-loss allow-data-loss allow-older-commit take-over plan dry-run",
+        "yes require-approval allow-change refuse-data-loss allow-data-loss allow-older-commit take-over plan dry-run",
     ),
     ("Resources", "moves adopt import-existing-resources recreate prune retain retain-all"),
     ("References between stacks", "update-consumers retire-exports no-cfn-fallback"),

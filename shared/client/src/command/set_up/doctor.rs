@@ -98,7 +98,7 @@ async fn check_installation(
     installation: &Installation,
     terminal: &Terminal,
 ) -> Vec<Finding> {
-    let (storage, alarms, expired, lost, twins, last_scrub, why_index_queue_is_unread) = futures::join!(
+    let (storage, alarms, expired, lost, twins, last_scrub, why_index_queue_is_unread, role) = futures::join!(
         check_storage(client),
         check_alarms(client),
         client.expired_stacks(now().as_millis()),
@@ -106,6 +106,7 @@ async fn check_installation(
         check_twins(client),
         check_last_scrub(client),
         client.why_index_queue_is_unread(),
+        check_execution_role(client, installation),
     );
 
     let mut findings = Vec::new();
@@ -124,6 +125,8 @@ async fn check_installation(
     let twins = or_default_with_note(twins, "stacks that exist both in cdkd and in CloudFormation", terminal);
     findings.extend(twins);
     findings.extend(or_default_with_note(last_scrub, "failed scans for secrets", terminal));
+
+    findings.extend(or_default_with_note(role, "restrictions of `cdk bootstrap`", terminal));
 
     let queue_problem = or_default_with_note(
         why_index_queue_is_unread,
@@ -155,6 +158,16 @@ async fn check_alarms(client: &Client) -> Result<Vec<Finding>> {
         findings.push(Finding::problem(format!("the alarm `{name}` is in ALARM state: {description}")));
     }
     Ok(findings)
+}
+
+async fn check_execution_role(client: &Client, installation: &Installation) -> Result<Option<Finding>> {
+    let restriction = client.bootstrap_restriction().await?;
+    Ok(restriction.filter(|restriction| restriction.is_undone_by(&installation.parameters)).map(
+        |restriction| {
+            let remedy = restriction.remedy(&client.account, &client.region);
+            Finding::problem(format!("{restriction}, but cdkd deploys as an administrator: {remedy}"))
+        },
+    ))
 }
 
 async fn check_twins(client: &Client) -> Result<Vec<Finding>> {

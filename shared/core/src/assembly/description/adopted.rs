@@ -37,6 +37,9 @@ pub struct AdoptedStack {
     /// The ids of the resources that a stack policy keeps from being replaced or deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<ResourceAddress>,
+    /// The ids of the resources that a stack policy keeps from being updated in place.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub frozen: BTreeSet<ResourceAddress>,
     /// Whether the properties of a resource in the top-level template use `AWS::StackId`, for example as part of a
     /// name. The CloudFormation stack then stays, because a new stack would have another id. It becomes a *proxy
     /// stack*, which mirrors the exports and imports of cdkd's stack.
@@ -103,6 +106,12 @@ impl StackDescription {
         adopted
     }
 
+    fn adopted_at(&self, path: &StackPath) -> AdoptedStack {
+        let mut adopted = AdoptedStack::default();
+        self.add_to_adopted(path, &mut adopted);
+        adopted
+    }
+
     /// Adds the facts about this stack, which is at `path`, and about its nested stacks to `adopted`.
     fn add_to_adopted(&self, path: &StackPath, adopted: &mut AdoptedStack) {
         for (logical_id, physical_id) in &self.resources {
@@ -110,6 +119,16 @@ impl StackDescription {
         }
         let protected = stack_policy::ids_denied_replace_or_delete(&self.policy, &self.template);
         adopted.protected.extend(protected.iter().map(|logical_id| path.join(logical_id)));
+        for logical_id in stack_policy::ids_denied_modify(&self.policy, &self.template) {
+            // A nested stack that may not be updated keeps all of its resources as they are.
+            if let Some(nested) = self.nested.get(&logical_id) {
+                let inner = nested.adopted_at(&path.child(&logical_id)).resources;
+                adopted.protected.extend(inner.keys().cloned());
+                adopted.frozen.extend(inner.into_keys());
+            } else {
+                adopted.frozen.insert(path.join(&logical_id));
+            }
+        }
         adopted.handles.extend(handles_in_use(&self.template).map(|logical_id| path.join(logical_id)));
         adopted.fetched.extend(self.fetched.clone());
         adopted.texts.extend(texts::outside_ascii(&self.template));

@@ -21,7 +21,7 @@ pub use self::adopted::AdoptedStack;
 pub(crate) use self::in_memory::assembly_files;
 pub use self::name_sources::add_name_sources;
 use super::input::StackValues;
-use super::{AssemblyReader, Request, SelectedStack, Selection, stack_policy};
+use super::{AssemblyReader, Request, SelectedStack, Selection};
 use crate::address::StackPath;
 use crate::error::Result;
 use crate::input::triggers::RollbackTriggers;
@@ -87,13 +87,6 @@ impl StackDescription {
     pub fn restore_texts(&mut self, app_texts: &[String]) {
         texts::restore(&mut self.template, app_texts);
         self.nested.values_mut().for_each(|nested| nested.restore_texts(app_texts));
-    }
-
-    /// Whether the stack policy of the stack or of a nested stack denies `Update:Modify` for some resource. An
-    /// adoption warns of that, because cdkd does not enforce it.
-    pub fn denies_updates_in_place(&self) -> bool {
-        !stack_policy::ids_denied_modify(&self.policy, &self.template).is_empty()
-            || self.nested.values().any(Self::denies_updates_in_place)
     }
 
     /// Returns the ARNs of the stack and of its nested stacks, parents first.

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{Claims, Location, StackValues, check_lock_wait, checked_patterns, parse_region};
 use crate::error::{Code, Error, Result};
+use crate::input::allowed_changes::AllowedChange;
 use crate::input::commit::Commit;
 use crate::input::execution::{Adoption, DeployRequest, StartDeploy, read};
 use crate::input::expiry::Expiry;
@@ -41,6 +42,7 @@ pub struct DeployInput {
     pub moves: MoveResources,
     /// Whether `requireApproval` also refuses every other change that a person at a terminal would have to confirm.
     pub stop_to_ask: bool,
+    pub allowed_changes: Vec<AllowedChange>,
     /// Whether a new resource is imported instead of created if its name is taken, such as a bucket that an earlier
     /// stack has left behind. The template has to give the resource a fixed name, and to retain it.
     pub import_existing_resources: bool,
@@ -125,6 +127,7 @@ impl DeployInput {
             forget: given.forget.clone(),
             moves: given.move_resources.clone().unwrap_or_default(),
             stop_to_ask: request.stop_to_ask,
+            allowed_changes: AllowedChange::parse_all(&given.allow_change)?,
             import_existing_resources: request.import_existing_resources,
             texts: request.texts,
             claims: Claims::from_input(input),

@@ -131,7 +131,11 @@ impl<'p> PlannedUpdate<'p> {
         // A drift check has marked these properties in the record, so the update sends them even if the template is
         // unchanged.
         let reverts_drift = self.state.changed_by_hand().next().is_some();
-        if reverts_drift {
+        // Any update also sends the properties with secrets.
+        if reverts_drift
+            || crate::json::strings(&self.desired)
+                .any(|text| text.contains(crate::secrets::dynamic_reference::HEAD))
+        {
             return true;
         }
 

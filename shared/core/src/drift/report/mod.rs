@@ -79,6 +79,8 @@ pub struct CheckedStack {
     pub accepted_earlier: bool,
     /// The stacks that import from this one, if anything has changed.
     pub consumers: Vec<RecordKey>,
+    /// The other stacks whose custom resources had configured a deleted resource. This check has marked those too.
+    pub configured_by: Vec<RecordKey>,
     /// Whether a deploy or destroy was in progress, so that the stack was not compared.
     pub busy: bool,
     /// Why the stack could not be checked.
@@ -95,6 +97,7 @@ impl CheckedStack {
             accepted: false,
             accepted_earlier: false,
             consumers: Vec::new(),
+            configured_by: Vec::new(),
             busy: false,
             error: None,
         }

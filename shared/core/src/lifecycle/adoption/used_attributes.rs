@@ -110,6 +110,10 @@ impl Deploy<'_> {
         // dynamic reference (`is_in_dynamic_reference`).
         if analysis.is_in_dynamic_reference || is_wholly_in_name {
             used.visibility = Visibility::Plain;
+        } else if analysis.is_used_as_secret
+            || analysis.outputs.iter().any(|name| self.plan.secret_outputs.contains(name))
+        {
+            used.visibility = Visibility::Secret;
         }
         used
     }

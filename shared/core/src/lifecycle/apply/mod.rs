@@ -277,13 +277,24 @@ impl<'d> Deploy<'d> {
             // removes the policy. If an `AWS::IAM::Policy` has declared the same policy since, the policy has to stay.
             // `with_planned_lists` takes such lists from the plan, which has left the policy out.
             RequiredChange::Update { .. } => {
-                self.update(step, target, &with_planned_lists(state, step)).await
+                let state = self.with_note_of_overwritten_import(with_planned_lists(state, step));
+                self.update(step, target, &state).await
             }
             RequiredChange::Replace { because } => {
                 stack_plan::check_identity(&target.schema, &state, &target.desired, &because)?;
                 self.replace(step, target, &state).await
             }
         }
+    }
+
+    /// Notes this run in a resource that still has the differences with which it was imported.
+    fn with_note_of_overwritten_import(&self, mut state: ResourceState) -> ResourceState {
+        if state.is_as_imported() {
+            state.change_cdkd_metadata(|metadata| {
+                metadata.import_overwritten_by.set(Some(self.run.to_owned()));
+            });
+        }
+        state
     }
 
     /// Updates a resource. If AWS cannot make the change in place, this may replace the resource instead.

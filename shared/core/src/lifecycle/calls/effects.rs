@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::RunningCall;
 use crate::direct_calls;
-use crate::error::{DIAGNOSIS, Result};
+use crate::error::Result;
 use crate::lifecycle::engine::{Engine, Locked};
 use crate::protocol::call::End;
 use crate::protocol::journal::Entry;
@@ -32,10 +32,8 @@ impl Engine<'_> {
                 Next::End(end) => {
                     // A call without an outcome may still take effect, so it stays in the list of open calls.
                     self.open_calls.borrow_mut().append(&mut running.journal.open);
-                    if running.diagnosis.is_empty() {
-                        return end;
-                    }
-                    return end.map_err(|error| error.detail(DIAGNOSIS, running.diagnosis));
+                    let Some(diagnosis) = running.diagnosis else { return end };
+                    return end.map_err(|error| diagnosis.add_to(error));
                 }
             };
 

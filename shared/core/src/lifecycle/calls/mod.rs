@@ -22,6 +22,7 @@ use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{Call, End, Request, TimeBudget};
 use crate::protocol::journal::{Entry, Journal, Outcome};
 use crate::protocol::stabilization::{Stabilization, stabilization_of};
+use crate::provider::diagnosis::Diagnosis;
 use crate::provider::{Address, Intent, ProviderCall, ProviderKind, ProviderResult, Subject, choose};
 use crate::schedule::backoff;
 use crate::stack_plan;
@@ -42,7 +43,7 @@ struct RunningCall {
     /// The id of the intent that was sent last.
     last_sent_id: Option<String>,
     /// Lines that explain the last failure of the call.
-    diagnosis: Vec<String>,
+    diagnosis: Option<Diagnosis>,
     /// Whether the provider has been asked to cancel the call, or nobody follows it any more.
     is_cancelled: bool,
     /// The lock on the resource's parent, such as the API of a method. It is held until AWS has answered the call.
@@ -56,7 +57,7 @@ impl RunningCall {
             state,
             journal: Journal::default(),
             last_sent_id: None,
-            diagnosis: Vec::new(),
+            diagnosis: None,
             is_cancelled: false,
             parent_lock: Locked::new(),
         }

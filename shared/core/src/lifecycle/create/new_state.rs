@@ -52,6 +52,7 @@ impl Deploy<'_> {
 
         // A stack policy protects a logical id, whichever resource has it.
         state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
+        state.set_frozen(step.before.as_ref().is_some_and(ResourceState::is_frozen));
 
         // A rollback has to recognize a resource after later updates (`identity_of`), but an update may change the
         // physical id of a custom resource, for example. So its origin gets a digest that stays the same. The resources

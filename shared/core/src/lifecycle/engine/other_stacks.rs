@@ -13,6 +13,11 @@ use crate::stack_plan::identity::{self, ResourceIdentity};
 use crate::state::Record;
 
 impl Engine<'_> {
+    /// Makes the next search read the records again.
+    pub(in crate::lifecycle) async fn forget_other_owners(&self) {
+        self.owners_in_other_stacks.lock().await.clear();
+    }
+
     /// Returns another stack that has a physical resource on record. `reach` says which stacks are searched. Their
     /// records are read once per invocation and `reach`.
     pub(in crate::lifecycle) async fn other_owner(

@@ -86,6 +86,9 @@ impl Engine<'_> {
             plan.applies.iter().zip(needs_by_step).map(|(step, needs)| (step.id.clone(), needs, step.weight));
         return_if_unfinished!(self.run_steps(OtherSteps::Stop, steps, apply_step).await?);
 
+        // A step may have begun to use as a secret what a handler has returned in an earlier deploy.
+        Box::pin(self.repair_exposed_credentials()).await?;
+
         for (path, _) in tree.stacks() {
             // A template without steps was not checked above, and its macros may give another result with the real
             // values.

@@ -7,11 +7,12 @@
 use super::{Rollback, changed_generator};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
+use crate::json::strings;
 use crate::lifecycle::kept_values::unrestored;
+use crate::provider::custom_attributes::replace_credential;
 use crate::provider::{Subject, choose};
 use crate::schema;
 use crate::stack_plan::changes::kept_values::newly_kept;
-use crate::stack_plan::live::imported::can_be_recorded;
 use crate::stack_plan::{self, Step};
 use crate::state::ResourceState;
 
@@ -85,6 +86,11 @@ impl Rollback<'_> {
                  resource had when it was imported"
             ));
         }
+        if let Some((value, user)) = self.user_of_earlier_response(address, before, &current) {
+            return Some(format!(
+                "has answered the rollback with another {value}, while {user} still has the earlier one"
+            ));
+        }
         // A generator is a property such as `GenerateSecretString`. A change of it makes AWS generate a new value.
         if changed_generator(before, &current).is_some() {
             return Some(
@@ -101,6 +107,42 @@ impl Rollback<'_> {
                 before.id(),
                 current.id()
             ));
+        }
+        None
+    }
+
+    /// Returns a value that the handler of a custom resource has changed in the rollback, and something that still uses
+    /// its earlier form.
+    fn user_of_earlier_response(
+        &self,
+        address: &ResourceAddress,
+        before: &ResourceState,
+        current: &ResourceState,
+    ) -> Option<(String, String)> {
+        if !schema::is_custom(current.type_name()) {
+            return None;
+        }
+        let attributes = current.attributes();
+        let mut earlier_values = before.attributes();
+        earlier_values.retain(|name, value| attributes.get(name) != Some(value));
+        if !before.has_same_id(current) {
+            earlier_values.insert("physical id".to_owned(), before.id().as_str().into());
+        }
+
+        let record = self.engine.record();
+        let dependents =
+            record.resource_states().filter(|(_, state)| state.depends_on().any(|it| it == address));
+        let mut users: Vec<_> =
+            dependents.map(|(user, state)| (format!("`{user}`"), state.properties().clone())).collect();
+        users.push(("an output".to_owned(), record.outputs().into()));
+
+        for (name, value) in earlier_values {
+            let has_it = |used: &str| {
+                strings(&value).any(|text| !text.is_empty() && replace_credential(used, text, "") != used)
+            };
+            if let Some((user, _)) = users.iter().find(|(_, values)| strings(values).any(has_it)) {
+                return Some((name, user.clone()));
+            }
         }
         None
     }
@@ -139,8 +181,12 @@ fn overwritten_since_import<'s>(before: &'s ResourceState, current: &ResourceSta
         return None;
     }
 
-    // `changed_by_hand` lists the properties whose values in AWS differed from the record. An import records such a
-    // value only if it is a number or a boolean (`can_be_recorded`), so any other is unknown.
-    let is_unknown = |name: &&str| before.properties().get(name).is_some_and(|value| !can_be_recorded(value));
+    // `changed_by_hand` lists the properties whose values in AWS differed from the template. An import of cdkd 0.3.0 has
+    // recorded such a value only if it was a number or a boolean.
+    let metadata = before.cdkd_metadata();
+    let is_unknown = |name: &&str| match metadata.imported_with.get() {
+        Some(_) => metadata.unknown_at_import.items().any(|unknown| unknown == name),
+        None => before.properties().get(name).is_some_and(|value| !value.is_number() && !value.is_boolean()),
+    };
     before.changed_by_hand().find(is_unknown)
 }

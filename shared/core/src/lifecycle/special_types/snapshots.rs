@@ -15,6 +15,7 @@ use crate::direct_calls::lambda_version::names_other_version;
 use crate::error::{Error, Result};
 use crate::lifecycle::apply::Deploy;
 use crate::lifecycle::engine::Engine;
+use crate::lifecycle::engine::return_if_unfinished;
 use crate::lifecycle::phases::{DeployOptions, Worked};
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
@@ -78,7 +79,9 @@ impl Deploy<'_> {
     /// Whether a step of the plan may change a resource of this type in AWS.
     fn changes_resource_of_type(&self, type_name: &str) -> bool {
         let mut steps = self.plan.applies.iter().filter(|step| step.type_name == type_name);
-        steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
+        steps.any(|step| {
+            step.updates_imported || !matches!(step.operation, Operation::Adopt | Operation::Note)
+        })
     }
 
     /// Whether a resource state is that of a snapshot which shows an earlier state of its sources.
@@ -168,7 +171,12 @@ impl Engine<'_> {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
 
-        let delete = async |step: &Step| self.delete_or_postpone(step, plan).await;
+        let delete = async |step: &Step| {
+            if options.rollback_resources.is_some_and(|rollback| rollback.undoes_import(step)) {
+                return_if_unfinished!(Box::pin(self.restore_as_imported(&step.address)).await?);
+            }
+            self.delete_or_postpone(step, plan).await
+        };
         let worked = self.delete_all(steps, &delete).await;
 
         // If a delete fails, the others have still been made. So the settings that they shared with other resources are written anyway.

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use indexmap::IndexMap;
 use serde_json::Value;
 
+use crate::timestamp::Timestamp;
+
 /// What one invocation of a Lambda function has logged.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Invocation {
     pub(super) lines: Vec<String>,
     pub(super) has_ended: bool,
+    started_at: Timestamp,
 }
 
 impl Invocation {
-    fn mentions_call(&self, client_token: &str) -> bool {
-        // The id of a request to a handler is the beginning of the client token, with dashes.
-        let request_id = client_token.get(..32).unwrap_or(client_token);
+    fn mentions_call(&self, request_id: &str) -> bool {
         self.lines.iter().any(|line| line.replace('-', "").contains(request_id))
     }
 
@@ -29,9 +30,11 @@ impl Invocation {
 /// does, it is the only invocation in the log, unless that one logs another request.
 ///
 /// In doubt the result is `None`, because another invocation may have logged secrets that this run cannot mask.
-pub(super) fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
+pub(super) fn own_invocation(events: &[Value], request_id: &str, failed_at: Timestamp) -> Option<Invocation> {
     let mut invocations = group_by_invocation(events);
-    if let Some(index) = invocations.iter().rposition(|invocation| invocation.mentions_call(client_token)) {
+    // The rollback calls the handler again.
+    invocations.retain(|invocation| invocation.started_at <= failed_at);
+    if let Some(index) = invocations.iter().rposition(|invocation| invocation.mentions_call(request_id)) {
         return Some(invocations.swap_remove(index));
     }
 
@@ -60,7 +63,8 @@ fn group_by_invocation(events: &[Value]) -> Vec<Invocation> {
             LogLine::Start { id } => {
                 // Lambda repeats an invocation under the same id, and then the repeat replaces it.
                 let lines = std::mem::take(&mut stream.early_lines);
-                invocations.insert(id.clone(), Invocation { lines, has_ended: false });
+                let started_at = serde_json::from_value(event["timestamp"].clone()).unwrap_or_default();
+                invocations.insert(id.clone(), Invocation { lines, has_ended: false, started_at });
                 stream.running_id = Some(id);
             }
             LogLine::Report { id } => {

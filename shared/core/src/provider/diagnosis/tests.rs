@@ -8,6 +8,9 @@ use serde_json::json;
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123";
 const OWN: &str = r#"{"RequestId":"01234567-89ab-cdef-0123-456789abcdef","LogicalResourceId":"Seed"}"#;
 
+const FAILED_AT: Timestamp = Timestamp::from_millis(110_000);
+const PLACE: &str = "the handler logs to /aws/lambda/seed in eu-west-1";
+
 struct Aws<F>(F, Cell<u32>);
 
 impl<F: Fn(&str, &Value, u32) -> Result<Value, String>> Sources for Aws<F> {
@@ -15,17 +18,31 @@ impl<F: Fn(&str, &Value, u32) -> Result<Value, String>> Sources for Aws<F> {
         std::future::ready((self.0)(request.action, &request.input, self.1.get()))
     }
 
-    fn pause(&self) -> impl Future<Output = ()> {
-        self.1.set(self.1.get() + 1);
-        std::future::ready(())
+    fn now(&self) -> Timestamp {
+        FAILED_AT
     }
 
-    fn learn(&self, arn: &str) -> impl Future<Output = bool> {
-        std::future::ready(arn.ends_with(":secret:open-AbCdEf"))
+    fn known_secrets(&self) -> Vec<Secret> {
+        vec![Secret::own(MASK.to_owned())]
     }
 
     fn redacted(&self, text: &str) -> String {
         text.replace("hunter\n2", MASK)
+    }
+}
+
+impl<F: Fn(&str, &Value, u32) -> Result<Value, String>> LogReader for Aws<F> {
+    fn filter_events(&self, _: &Region, input: &Value) -> impl Future<Output = Result<Value, String>> {
+        std::future::ready((self.0)("FilterLogEvents", input, self.1.get()))
+    }
+
+    fn plaintext(&self, secret: &Secret, _: &Region) -> impl Future<Output = Option<String>> {
+        std::future::ready((!secret.token.contains("closed")).then(|| "hunter\n2".to_owned()))
+    }
+
+    fn pause(&self) -> impl Future<Output = ()> {
+        self.1.set(self.1.get() + 1);
+        std::future::ready(())
     }
 }
 
@@ -49,7 +66,12 @@ fn diagnosed(
     };
     let aws = Aws(aws, Cell::new(0));
     let intent = serde_json::from_value(intent).unwrap();
-    let lines = diagnose(&aws, &"eu-west-1".parse().unwrap(), &intent, &progress).now_or_never().unwrap();
+    let lines =
+        match diagnose(&aws, &"eu-west-1".parse().unwrap(), &intent, &progress).now_or_never().unwrap() {
+            Some(Diagnosis::HandlerLog(log)) => log.read(&aws, FAILED_AT).now_or_never().unwrap(),
+            Some(Diagnosis::Lines(lines)) => lines,
+            None => Vec::new(),
+        };
     (lines, aws.1.get())
 }
 
@@ -63,11 +85,14 @@ fn invocation(id: &str, lines: &[&str]) -> Vec<Value> {
 #[test]
 fn only_the_invocation_of_the_call_is_shown() {
     let other = invocation("b", &[r#"{"LogicalResourceId":"Other","Password":"of another stack"}"#]);
+    let mut of_rollback = invocation("c", &["deleting"]);
+    of_rollback[0]["timestamp"] = json!(120_000);
     let table = [
         ([invocation("a", &[OWN, "boom"]), other.clone()].concat(), vec![OWN, "boom"]),
         (invocation("a", &["boom"]), vec!["boom"]),
-        ([invocation("a", &["boom"]), invocation("b", &["bang"])].concat(), vec![]),
-        (other, vec![]),
+        ([invocation("a", &["boom"]), invocation("b", &["bang"])].concat(), vec![PLACE]),
+        ([invocation("a", &["boom"]), of_rollback].concat(), vec!["boom"]),
+        (other, vec![PLACE]),
     ];
     for (events, expected) in table {
         let (lines, _) =
@@ -118,7 +143,7 @@ fn secrets_stay_masked() {
 
 #[test]
 fn a_log_is_left_out_if_its_handler_has_a_secret_that_cannot_be_masked() {
-    for (name, expected) in [("open-AbCdEf:password::", &["boom"][..]), ("closed-AbCdEf", &[])] {
+    for (name, expected) in [("open-AbCdEf:password::", &["boom"][..]), ("closed-AbCdEf", &[PLACE])] {
         let secrets = [format!("arn:aws:secretsmanager:eu-west-1:123456789012:secret:{name}")];
         let response =
             json!({ "Configuration": { "Secrets": secrets }, "events": invocation("a", &["boom"]) });
@@ -137,12 +162,9 @@ fn a_parameter_may_be_a_secret_too() {
 
 #[test]
 fn a_missing_permission_only_leaves_the_lines_out() {
-    for (type_name, code) in [("Custom::Seed", "HandlerFailed"), (ECS_SERVICE, "NotStabilized")] {
-        assert_eq!(
-            diagnosed(type_name, code, |_, _, _| Err("AccessDeniedException".to_owned())),
-            (Vec::new(), 0)
-        );
-    }
+    let denied = |_: &str, _: &Value, _| Err("AccessDeniedException".to_owned());
+    assert_eq!(diagnosed("Custom::Seed", "HandlerFailed", denied), (vec![PLACE.to_owned()], 0));
+    assert_eq!(diagnosed(ECS_SERVICE, "NotStabilized", denied), (Vec::new(), 0));
 }
 
 #[test]

@@ -116,7 +116,7 @@ mod tests {
             assert!(shown.contains("run `cdkdctl drift Api --region eu-west-1 --revert`"), "{shown}");
         }
         assert_eq!(
-            concerns(&plans, None),
+            concerns(&plans, crate::input::options::Approval::Broadening),
             ["it overwrites manual changes in Jobs", "it updates resources that were deleted by hand: Gone"]
         );
         assert_eq!(

@@ -39,7 +39,10 @@ impl Loss {
     pub(crate) fn hint_to_accept(self, key: &RecordKey) -> String {
         let accept = NextCommand::accept_state(key);
         let without_copy = match self {
-            Self::Missing => format!("to let cdkd forget the stack, run {accept}"),
+            Self::Missing => format!(
+                "to let cdkd forget the stack, run {accept}. The next deploy then creates new, empty resources \
+                 beside the old ones, unless you import those with `--adopt`"
+            ),
             Self::Damaged => {
                 format!("to let cdkd forget the stack, delete the record from the bucket, and run {accept}")
             }
@@ -60,8 +63,8 @@ pub const STATE_BUCKET_DELETED: &str = "if the state bucket was deleted";
 pub fn without_state_bucket() -> String {
     format!(
         "{STATE_BUCKET_DELETED}, set the installation's parameter `StateBucket` to a backup of it. Without \
-         a backup, {} creates an empty bucket. cdkd then knows none of your stacks, and each deploy creates \
-         all resources of its stacks a second time",
+         a backup, {} creates an empty bucket. cdkd then refuses to deploy each of your stacks until you accept that \
+         its state is lost",
         NextCommand::bootstrap(None)
     )
 }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::hints::{STATE_BUCKET_DELETED, missing_bucket_hint, without_state_bucket};
-pub use self::traces::Traces;
+pub use self::traces::{DEPLOYED_MARKERS, Traces, deployed_marker};
 use self::versions::Content;
 pub use self::versions::{LOG_OF_TOOL, StoredVersion, Versions, destroyed_at, is_lock_for_removal};
 use super::log::Log;
@@ -191,6 +191,9 @@ fn is_missing(versions: &Versions, latest_noncurrent: Option<&Record>, evidence:
         // The parent still lists this nested stack. Only an empty last version shows that the delete was intended.
         (Evidence::OfParent { is_deployed_by_cdkd }, last_version) => {
             is_deployed_by_cdkd && !last_version.is_some_and(Record::is_empty)
+        }
+        (Evidence::OfRoot { traces, .. }, last_version) if traces.is_wiped => {
+            !last_version.is_some_and(Record::is_empty)
         }
         // No version of the record is left, as in a copy of the bucket, so only the traces can show that it existed.
         (Evidence::OfRoot { traces, log }, None) => {

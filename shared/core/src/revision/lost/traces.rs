@@ -20,13 +20,24 @@ pub struct Traces {
     history: History,
     /// The keys of all objects with the times at which they were written.
     pub(super) objects: Vec<(String, Timestamp)>,
+    /// Whether the folder is empty although the stack has its [`deployed_marker`]. The state bucket has then been
+    /// emptied or replaced.
+    pub is_wiped: bool,
+}
+
+/// The folder of the [`deployed_marker`]s in the runs bucket.
+pub const DEPLOYED_MARKERS: &str = "deployed/";
+
+/// Returns the key of the object that says that a stack is deployed. It is the only trace outside of the state bucket.
+pub fn deployed_marker(key: &RecordKey) -> String {
+    format!("{DEPLOYED_MARKERS}{}/{}/marker", key.stack, key.region)
 }
 
 impl Traces {
     pub fn new(key: &RecordKey, prefix: &str, objects: Vec<(String, Timestamp)>) -> Self {
         let object_keys = objects.iter().map(|(object_key, _)| object_key.as_str());
         let history = history::from_object_keys(object_keys, prefix).remove(key).unwrap_or_default();
-        Self { key: key.clone(), prefix: prefix.to_owned(), history, objects }
+        Self { key: key.clone(), prefix: prefix.to_owned(), history, objects, is_wiped: false }
     }
 
     /// Whether the folder of the stack has no objects.
@@ -46,7 +57,7 @@ impl Traces {
     /// have ended without writing the record.
     pub fn contradict(&self, root_record: Option<&Record>) -> bool {
         match root_record {
-            None => !self.is_empty(),
+            None => !self.is_empty() || self.is_wiped,
             Some(record) => self.entry_after_record(record).is_some(),
         }
     }

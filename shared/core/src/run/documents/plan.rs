@@ -60,6 +60,8 @@ pub struct PlanDocument {
     pub inferred: Provenances,
     #[serde(default, rename = "restoredResponses", skip_serializing_if = "BTreeMap::is_empty")]
     pub restored_responses: RestoredResponses,
+    #[serde(default, rename = "secretOutputs", skip_serializing_if = "Vec::is_empty")]
+    pub secret_outputs: Vec<String>,
     /// The resources that were moved into this stack.
     #[serde(default, rename = "moved", skip_serializing_if = "Vec::is_empty")]
     pub moved_resources: Vec<ResourceAddress>,
@@ -136,6 +138,7 @@ impl PlanDocument {
             untraced: plan.untraced,
             inferred: plan.inferred,
             restored_responses: plan.restored_responses,
+            secret_outputs: plan.secret_outputs,
             reused: plan.reused,
             spared_leftovers: plan.spared_leftovers,
             moved_resources: plan.moved_resources,
@@ -183,6 +186,7 @@ impl PlanDocument {
             untraced: self.untraced,
             inferred: self.inferred,
             restored_responses: self.restored_responses,
+            secret_outputs: self.secret_outputs,
             reused: self.reused,
             spared_leftovers: self.spared_leftovers,
             moved_resources: self.moved_resources,

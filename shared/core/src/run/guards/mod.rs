@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use crate::assembly::input::{DeployInput, DestroyConditions};
 use crate::assembly::stacks::glob::is_glob;
+use crate::input::allowed_changes::AllowedChange;
 use crate::input::options::{Approval, OnDataLoss};
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
@@ -25,6 +26,8 @@ use crate::run::guards::saved_plan::Basis;
 pub struct Guards {
     /// Which changes need an approval. A plan with such changes is refused.
     pub approval: Approval,
+    /// The exceptions from `approval`.
+    pub allowed_changes: Vec<AllowedChange>,
     /// Whether the run also stops for everything that `cdkdctl` would ask a user at a terminal to confirm.
     pub stops_to_ask: bool,
     pub data: DataGuard,
@@ -63,6 +66,7 @@ impl Guards {
         let is_strict = input.options.on_data_loss == OnDataLoss::Refuse;
         Self {
             approval: input.options.require_approval,
+            allowed_changes: input.allowed_changes.clone(),
             stops_to_ask: input.stop_to_ask,
             data: DataGuard { is_strict, allowed },
             allows_older_commit: input.allow_older_commit,

@@ -14,6 +14,7 @@ use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::name::{ExportName, PhysicalId};
 use crate::run::documents::early_start::EarlyStart;
+use crate::stack_plan::removal::leftovers::HeldByReaders;
 use crate::timestamp::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +38,10 @@ pub struct PreparedStack {
     /// fingerprint, a digest that identifies the physical resource in its region.
     #[serde(default, rename = "heldByLeftovers", skip_serializing_if = "BTreeSet::is_empty")]
     pub held_by_leftovers: BTreeSet<String>,
+    #[serde(default, rename = "heldByReaders", skip_serializing_if = "HeldByReaders::is_empty")]
+    pub held_by_readers: HeldByReaders,
+    #[serde(default, rename = "secretOutputs", skip_serializing_if = "Vec::is_empty")]
+    pub secret_outputs: Vec<String>,
     /// The exports that have left the template but stay for their importers. Each maps to its importing stacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retire: BTreeMap<ExportName, Vec<String>>,

@@ -12,6 +12,7 @@ mod planning;
 pub mod redeploy;
 pub mod references;
 pub mod role;
+pub mod secret_outputs;
 mod unknown_values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,7 @@ use crate::run::StackReason;
 use crate::run::guards::saved_plan;
 use crate::run::stack::references::retired_exports::without_retired;
 use crate::stack_plan;
+use crate::stack_plan::removal::leftovers::HeldByReaders;
 use crate::stack_plan::restored_response::RestoredResponses;
 use crate::state::tree::NESTED;
 use crate::state::{ProxySettings, Record};
@@ -133,8 +135,13 @@ pub struct UnplannedStack {
     /// consumer has failed to delete a security group in this stack's VPC. Each resource is given by its *fingerprint*,
     /// a digest that identifies the physical resource.
     pub held_by_leftovers: BTreeSet<String>,
+    pub held_by_readers: HeldByReaders,
+    /// The outputs that other stacks of the run use as secrets.
+    pub secret_outputs: Vec<String>,
     /// Whether the run only removes resources from the record, and leaves them in AWS.
     pub only_forgets: bool,
+    /// Whether the run only adds existing resources to the record, and changes nothing in AWS.
+    pub only_imports: bool,
     /// The *retired* exports, which have left the template but stay for their consumers. The value lists the consumers.
     pub exports_to_retire: BTreeMap<ExportName, Vec<String>>,
     /// When the run has locked its stacks, which is also the time of its history entries. It is `EPOCH` if the run has
@@ -190,7 +197,10 @@ impl UnplannedStack {
             recreate: Vec::new(),
             allowed_leftovers: Vec::new(),
             held_by_leftovers: BTreeSet::new(),
+            held_by_readers: HeldByReaders::default(),
+            secret_outputs: Vec::new(),
             only_forgets: false,
+            only_imports: false,
             exports_to_retire: BTreeMap::new(),
             begun_at: Timestamp::EPOCH,
             has_failed_deploy: false,

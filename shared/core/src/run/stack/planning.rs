@@ -76,7 +76,16 @@ impl UnplannedStack {
             stack_plan::warn_of_unadopted_resources(&mut plan, adopted);
             stack_plan::check_adoption(tree, &self.record, imported, &plan, &adopted.resources)?;
         }
-        stack_plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
+        stack_plan::adopt_existing(
+            &mut plan,
+            &self.routing.account,
+            &self.record,
+            &self.existing,
+            self.only_imports,
+        )?;
+        if let Some(rollback_resources) = self.rollback_resources() {
+            rollback_resources.check_imported(self.key(), &self.record)?;
+        }
         // A *companion*, such as the custom resource of CDK's `autoDeleteObjects`, must not empty a resource that the
         // stack keeps or has just taken over.
         stack_plan::removal::companions::spare_kept_targets(&mut plan, &self.record);
@@ -84,6 +93,7 @@ impl UnplannedStack {
 
         self.warn_of_uncertainties(tree, &mut plan)?;
         plan.imports = imported.clone();
+        plan.secret_outputs.clone_from(&self.secret_outputs);
         plan.restored_responses.clone_from(&self.restored_responses);
         plan.stored_templates.clone_from(&self.deployed.unchanged_paths);
 

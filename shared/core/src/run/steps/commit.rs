@@ -12,7 +12,6 @@ use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::run::documents::done::{DoneStep, Work};
 use crate::run::documents::result::{Outcome, StackSummary};
-use crate::run::stack::BoundStack;
 use crate::stack_plan::removal::leftovers;
 use crate::stack_plan::{Operation, Plan};
 use crate::state::Record;
@@ -45,22 +44,11 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
 }
 
 /// Returns the warnings about a stack that is deployed. `record` is its record before the commit.
-pub fn warnings(
-    plan: &Plan,
-    stack: &BoundStack,
-    evaluation: &Evaluation,
-    record: &Record,
-    steps: &[DoneStep],
-) -> Vec<String> {
+pub fn warnings(plan: &Plan, evaluation: &Evaluation, record: &Record, steps: &[DoneStep]) -> Vec<String> {
     let mut warnings = without_revived_leftovers(plan.warnings.clone(), steps);
     warnings.extend(plan.warnings_about_retained(record, steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(evaluation.warnings().cloned());
-    warnings.extend(stack.parameters.unmatched.iter().map(|name| {
-        format!(
-            "parameter `{name}`: cdkd does not support the syntax of its AllowedPattern, so the value was not checked; \
-             make sure that it is valid")
-    }));
     warnings.extend(warning_of_expiry(&plan.key, evaluation));
     warnings
 }

@@ -14,6 +14,11 @@
 //! Most of the methods fill in the plan's `Coordination`, which says what the stack waits for, and what it keeps for
 //! other stacks.
 
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::address::ResourceAddress;
 use std::collections::BTreeSet;
 
 use crate::error::Result;
@@ -39,6 +44,8 @@ pub struct AccountFacts<'f> {
     pub resources_of_others: &'f [Resource],
     /// The resources that the stack has retained, that still exist, and that concern its plan.
     pub retained: RetainedInAws,
+    /// What Cloud Control has returned for the [resources to import](Plan::imports_to_read).
+    pub imported: BTreeMap<ResourceAddress, Value>,
 }
 
 impl Planned {
@@ -59,6 +66,9 @@ impl Planned {
         for step in &mut self.plan.applies {
             if removes_accepted_items(step) {
                 leave_to_others(step, facts.resources_of_others);
+            }
+            if let Some(model) = facts.imported.get(&step.id) {
+                step.compare_with_imported(model);
             }
         }
 

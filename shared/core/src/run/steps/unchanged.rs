@@ -102,7 +102,7 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     let no_done_steps = &[];
     let counts = Some(plan.counts_after(&records.record, no_done_steps));
     let report = StackReport {
-        warnings: warnings(plan, &stack.stack, &evaluation, &records.record, no_done_steps),
+        warnings: warnings(plan, &evaluation, &records.record, no_done_steps),
         outputs: Some(records.record.outputs_of_template()),
         ..StackReport::default()
     };

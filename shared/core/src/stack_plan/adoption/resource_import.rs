@@ -5,7 +5,7 @@
 //! name that the template sets (a [`FixedName`]), and imports the resource if the name exists.
 
 use indexmap::IndexMap;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::stack::{cannot_adopt, turn_into_adoption};
 use crate::address::ResourceAddress;
@@ -28,6 +28,26 @@ impl Plan {
     /// Returns the addresses of the resources that the plan imports.
     pub(crate) fn adopted_resources(&self) -> impl Iterator<Item = &ResourceAddress> {
         self.applies.iter().filter(|step| step.operation == Operation::Adopt).map(|step| &step.address)
+    }
+
+    /// Returns the imports that also update their resources, each with the identifier by which Cloud Control reads it.
+    pub fn imports_to_read(&self, account: &Account) -> Vec<(&Step, PhysicalId)> {
+        let imports =
+            self.applies.iter().filter(|step| step.updates_imported && step.provisioner.can_import());
+        let with_identifiers = imports.filter_map(|step| {
+            let schema =
+                schema::lookup(&step.type_name).filter(|schema| schema.handlers.contains(&Handler::Read))?;
+            let physical_id = step.identifier.as_ref()?;
+            let identifier = schema::identifier_of_reference(
+                &schema,
+                account,
+                &self.key.region,
+                physical_id,
+                &step.desired,
+            )?;
+            (!has_unknown(&identifier.as_str().into())).then(|| (step, identifier.into()))
+        });
+        with_identifiers.collect()
     }
 }
 
@@ -73,7 +93,7 @@ impl FixedName<'_> {
 }
 
 /// Lets a deploy import the resources in `existing` instead of creating them. `run/stack/planning.rs` calls this on the
-/// finished plan of a stack.
+/// finished plan of a stack. With `only_imports`, their differences from the template are left to the next deploy.
 ///
 /// # Errors
 /// Returns `CannotAdopt` for each logical id that the template lacks or that has another resource already, and for each resource
@@ -83,12 +103,20 @@ pub(crate) fn adopt_existing(
     account: &Account,
     record: &Record,
     existing: &IndexMap<ResourceAddress, PhysicalId>,
+    only_imports: bool,
 ) -> Result<()> {
     let mut errors = Vec::new();
     for (address, physical_id) in existing {
         if let Err(error) = plan_import(plan, account, record, address, physical_id) {
             errors.push(error);
         }
+    }
+    for step in &mut plan.applies {
+        if step.operation == Operation::Adopt && existing.contains_key(&step.address) && !only_imports {
+            step.updates_imported = true;
+            step.found = Some(Value::Object(Map::new()));
+        }
+        step.compare_with_pure_import();
     }
     Error::all(errors)
 }
@@ -128,10 +156,10 @@ fn plan_import(
     // A resource with parts is a policy, which cdkd deploys as one part for each role, queue or topic.
     if step.provisioner.has_parts() {
         plan.warnings.push(format!(
-            "after the import, the next deploy overwrites the policy of `{address}`, and a rollback does \
-             not restore its current statements; add those that you need to the app first"
+            "the statements of the app replace those that the imported `{address}` has; add those that you need to the app first"
         ));
     }
+
     turn_into_adoption(step, physical_id);
     Ok(())
 }

@@ -21,9 +21,7 @@ pub(crate) fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut V
     let Node::Map(properties) = desired else { return };
     let patched: Vec<String> = patch.iter().filter_map(schema::patched_property).collect();
 
-    // Secrets are refreshed only if the patch changes the configuration anyway. An empty patch does not, and neither
-    // does one that has only properties such as the code of a function.
-    if patched.iter().all(|name| is_sent_only_when_changed(schema, name)) {
+    if patched.is_empty() {
         return;
     }
 

@@ -82,7 +82,7 @@ fn is_ip_address(text: &str) -> bool {
 }
 
 /// A longer number may be a PIN.
-fn is_switch_or_small_number(text: &str) -> bool {
+pub(super) fn is_switch_or_small_number(text: &str) -> bool {
     let is_small_number = (1..=3).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
     is_small_number || text.parse::<bool>().is_ok()
 }
@@ -134,7 +134,7 @@ fn enclosing_document_path<'p>(schema: &TypeSchema, path: &'p [String], text: &s
     is_document.then_some(path)
 }
 
-fn is_safe_document(path: &[String]) -> bool {
+pub(super) fn is_safe_document(path: &[String]) -> bool {
     let lowercase_path = path.join(".").to_lowercase();
     SAFE_DOCUMENT_WORDS.iter().any(|word| lowercase_path.contains(word))
 }

@@ -49,7 +49,8 @@ pub(crate) fn widened(
     let mut permissions = Vec::new();
     for step in plan.steps() {
         let changes_only_record =
-            matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Retain);
+            matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Retain)
+                && !step.updates_imported;
         if changes_only_record || predecessor_ids.contains(&step.id) {
             continue;
         }

@@ -1,8 +1,10 @@
 //! Finds IAM policy statements in the properties of a resource (its *model*), and compares them. The plan uses this to show which
 //! permissions are new.
 //!
-//! The comparison is textual. An old statement covers a principal, an action or a resource only if it lists the same text, or `*`
-//! for an action or a resource. So `s3:Get*` does not cover `s3:GetObject`.
+//! A statement covers an action or a resource if one of its patterns matches all that the item does. So `s3:Get*` covers
+//! `s3:GetObject` and `s3:GetBucket*`. What this comparison cannot prove counts as not covered.
+
+use std::collections::BTreeSet;
 
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
@@ -174,18 +176,59 @@ fn lists_its_items(statement: &Value) -> bool {
     !has_exceptions && !statement["Action"].is_null()
 }
 
-/// Whether `other` can cover items of `statement`: it lists its items, and has the same effect and condition.
+/// Whether `other` can cover items of `statement`: it lists its items, and has the same effect and no further condition.
 fn is_comparable(other: &Value, statement: &Value) -> bool {
     lists_its_items(other)
         && other["Effect"] == statement["Effect"]
-        && strictly_equal(&other["Condition"], &statement["Condition"])
+        && is_implied(&other["Condition"], &statement["Condition"])
 }
 
-/// Whether a field of a statement has an item. A `*` stands for every action and resource, but not for every principal.
+/// Whether a condition holds whenever `stricter` does. All keys of a condition must match, and any value of a key may.
+fn is_implied(condition: &Value, stricter: &Value) -> bool {
+    let Some(operators) = condition.as_object() else {
+        return condition.is_null() || strictly_equal(condition, stricter);
+    };
+    operators.iter().all(|(operator, keys)| {
+        let Some(keys) = keys.as_object() else { return strictly_equal(keys, &stricter[operator]) };
+        keys.iter().all(|(key, values)| {
+            let (values, stricter_values) = (list_items(values), list_items(&stricter[operator][key]));
+            // With a negated operator, each further value excludes more.
+            let (fewer, more) =
+                if operator.contains("Not") { (values, stricter_values) } else { (stricter_values, values) };
+            !fewer.is_empty()
+                && fewer.iter().all(|value| more.iter().any(|other| strictly_equal(other, value)))
+        })
+    })
+}
+
+/// Whether a field of a statement covers an item.
 fn covers(statement: &Value, field: &str, wanted: &Value) -> bool {
-    let items = items(statement, field);
-    let has_wildcard = field != "Principal" && items.iter().any(|item| item == "*");
-    has_wildcard || items.iter().any(|item| strictly_equal(item, wanted))
+    items(statement, field).iter().any(|item| match (field, item.as_str(), wanted.as_str()) {
+        ("Action", Some(pattern), Some(action)) => includes(&pattern.to_lowercase(), &action.to_lowercase()),
+        ("Resource", Some(pattern), Some(resource)) => includes(pattern, resource),
+        ("Principal", ..) if *item == json!(["AWS", "*"]) => wanted[0] == "AWS",
+        (_, Some("*"), _) => true,
+        _ => strictly_equal(item, wanted),
+    })
+}
+
+/// Whether a pattern matches all that the pattern `narrower` does. In IAM, a `*` goes beyond a colon only if it ends its
+/// segment of an ARN.
+fn includes(pattern: &str, narrower: &str) -> bool {
+    let mut parts = pattern.split('*');
+    let Some(rest) = narrower.strip_prefix(parts.next().unwrap_or_default()) else { return false };
+    // These are the ends of `narrower` that can remain after the parts so far.
+    let mut rests = BTreeSet::from([rest]);
+    for part in parts {
+        let spans_colons = part.is_empty() || part.starts_with(':');
+        let mut next_rests = BTreeSet::new();
+        for rest in rests {
+            let reach = if spans_colons { rest.len() } else { rest.find(':').unwrap_or(rest.len()) };
+            next_rests.extend((0..=reach).filter_map(|skipped| rest.get(skipped..)?.strip_prefix(part)));
+        }
+        rests = next_rests;
+    }
+    rests.contains("")
 }
 
 /// Returns the items of a field of a statement, or a single null if the field is missing. A principal is returned as a pair, such
@@ -212,5 +255,35 @@ pub(super) fn list_items(value: &Value) -> Vec<&Value> {
         Value::Null => Vec::new(),
         Value::Array(items) => items.iter().collect(),
         one => vec![one],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_narrower_statement_is_covered_and_a_wider_one_is_not() {
+        let vpcs = |operator: &str, ids: &[&str]| json!({ operator: { "aws:SourceVpc": ids } });
+        for (field, wider, narrower) in [
+            ("Action", json!("s3:*"), json!(["s3:Get*", "S3:PutObject"])),
+            ("Action", json!("s3:Get*"), json!("s3:GetObject*")),
+            ("Resource", json!("arn:aws:s3:::files/*"), json!("arn:aws:s3:::files/public/*")),
+            ("Resource", json!("arn:aws:sqs:*:1:jobs-*"), json!("arn:aws:sqs:eu-west-1:1:jobs-a")),
+            ("Principal", json!({"AWS": "*"}), json!({"AWS": "arn:aws:iam::1:root"})),
+            ("Principal", json!("*"), json!({"Service": "sns.amazonaws.com"})),
+            ("Condition", Value::Null, vpcs("StringEquals", &["a"])),
+            ("Condition", vpcs("StringEquals", &["a", "b"]), vpcs("StringEquals", &["a"])),
+            ("Condition", vpcs("StringNotEquals", &["a"]), vpcs("StringNotEquals", &["a", "b"])),
+        ] {
+            let [wider, narrower] = [wider, narrower].map(|value| {
+                let mut statement = json!({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"});
+                statement[field] = value;
+                statement
+            });
+            assert_eq!(uncovered_part(&narrower, std::slice::from_ref(&wider)), None, "{narrower}");
+            assert!(uncovered_part(&wider, &[narrower]).is_some(), "{wider}");
+        }
+        assert!(!includes("arn:aws:logs:*-1:1:log-group", "arn:aws:logs:a:b-1:1:log-group"));
     }
 }

@@ -15,9 +15,10 @@ use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::{Operation, Phase, Step};
 use crate::state::{Record, ResourceState};
 
-/// Whether the app may lose data by a step, because the step [destroys](destroys_data) or [abandons](abandons_data) it.
+/// Whether the app may lose data by a step, because the step [destroys](destroys_data) or [abandons](abandons_data) it, or
+/// shortens the retention of a resource that it imports.
 pub(crate) fn loses_data(step: &Step) -> bool {
-    destroys_data(step) || abandons_data(step)
+    destroys_data(step) || abandons_data(step) || step.lessened_retention.is_some()
 }
 
 /// Whether a step may retain a stateful resource, while the app gets an empty one in its place.
@@ -45,7 +46,7 @@ pub(crate) fn loses_only_logs(step: &Step) -> bool {
     let type_name = step.before.as_ref().map_or(&step.type_name, ResourceState::type_name);
     let is_of_log_group = type_name == LOG_GROUP
         || companion(type_name).is_some_and(|companion| companion.target_type == LOG_GROUP);
-    is_of_log_group && !step.has_empty_successor
+    is_of_log_group && !step.has_empty_successor && step.lessened_retention.is_none()
 }
 
 /// Whether a step may remove a resource that exists. A doubtful resource may be gone. An update without changes only
@@ -112,9 +113,19 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
     delete_loses_data(state) && may_remove_existing(step) && !step.retains()
 }
 
+/// Whether a step may update a resource that is [frozen](ResourceState::is_frozen). Assets that only move to another
+/// storage do not count, because the app has not changed.
+pub(crate) fn updates_frozen(step: &Step) -> bool {
+    let may_update = matches!(step.operation, Operation::Update | Operation::Check) && !step.repoints;
+    may_update && step.before.as_ref().is_some_and(ResourceState::is_frozen)
+}
+
 /// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected), because the stack
-/// policy of its CloudFormation stack forbade that before the adoption.
+/// policy of its CloudFormation stack forbade that before the adoption, or [`updates_frozen`].
 pub(crate) fn breaks_protection(step: &Step) -> bool {
+    if updates_frozen(step) {
+        return true;
+    }
     let Some(state) = &step.before else { return false };
     if step.is_pending_delete() || !state.is_protected() {
         return false;

@@ -44,10 +44,9 @@ pub fn diverged_commits(plans: &[StackView], is_ancestor: impl Fn(&str) -> bool)
     reason_naming("your checkout lacks the live commit", missing.iter().map(String::as_str).collect())
 }
 
-/// Returns the reasons for which a person at a terminal is asked. `approval` is what a flag or `cdk.json` says. `None`
-/// means that neither sets a level, and counts as `Broadening`.
-pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> {
-    if approval == Some(Approval::Never) {
+/// Returns the reasons for which a person at a terminal is asked.
+pub fn concerns(plans: &[StackView], approval: Approval) -> Vec<String> {
+    if approval == Approval::Never {
         return Vec::new();
     }
 
@@ -56,7 +55,7 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
         readers.filter(|reader| reader.effect == ReaderEffect::Loses).map(outsiders::name_of).collect();
 
     let concerns = [
-        reason(plans, approval.unwrap_or(Approval::Broadening)),
+        reason(plans, approval),
         reason_naming(
             "it overwrites manual changes in",
             resources_where(plans, |resource| !resource.overwrites.is_empty()),
@@ -91,7 +90,7 @@ pub(crate) fn first_question(
         return None;
     }
 
-    let mut questions = concerns(plans, Some(approval));
+    let mut questions = concerns(plans, approval);
     questions.extend(reason_naming(
         "it would delete resources and create identical ones, although they could be moved instead. \
          They are now in",
@@ -146,7 +145,10 @@ mod tests {
                 "it may remove or replace Dev/Api/Store"
             ]
         );
-        assert_eq!(concerns(&plans, None), ["it widens permissions in Web"]);
-        assert!(concerns(&plans, Some(Approval::Never)).is_empty() && concerns(&plans[2..], None).is_empty());
+        assert_eq!(concerns(&plans, Approval::Broadening), ["it widens permissions in Web"]);
+        assert!(
+            concerns(&plans, Approval::Never).is_empty()
+                && concerns(&plans[2..], Approval::Broadening).is_empty()
+        );
     }
 }

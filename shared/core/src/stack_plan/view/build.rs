@@ -23,7 +23,6 @@ use crate::resource_types::{Grant, facts, holds_data};
 use crate::schema::ValueType;
 use crate::stack_plan::removal::losses::{gives_up_store, loses_data};
 use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
-use crate::state::ResourceState;
 use crate::state::field::Field;
 use crate::value::MASK;
 
@@ -220,16 +219,20 @@ fn export_view(exported: &Exported, context: &ViewContext) -> ExportView {
 
 fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     let no_properties = Value::Object(Map::new());
-    let before = step.before.as_ref().map_or(&no_properties, ResourceState::properties);
+    let before = step.properties_before().unwrap_or(&no_properties);
     let properties = match step.operation {
         Operation::Create => differences(&no_properties, &step.desired),
         Operation::Update | Operation::Replace => changed_properties(step, before),
+        Operation::Adopt if step.updates_imported => changed_properties(step, before),
         // The construct path of a security group rule does not say which port closes.
         Operation::Delete if is_security_group_rule(step) => differences(before, &no_properties),
         _ => Vec::new(),
     };
     let statements = match step.operation {
         Operation::Update | Operation::Replace => {
+            permission_changes::changed_statements(before, &step.desired)
+        }
+        Operation::Adopt if step.updates_imported => {
             permission_changes::changed_statements(before, &step.desired)
         }
         _ => Vec::new(),

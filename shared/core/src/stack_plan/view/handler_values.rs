@@ -13,6 +13,7 @@ use super::names::replace_texts;
 use super::stack_view::StackView;
 use crate::address::ResourceAddress;
 use crate::provider::custom_attributes::{edit_texts, replace_credential};
+use crate::provider::exposed_attributes::exposed_in;
 use crate::resource_types::CFN_JSON;
 use crate::secrets::attribute_store::store_named_in;
 use crate::secrets::field_kind::FieldKind;
@@ -43,7 +44,7 @@ impl HandlerValues {
             edit_texts("", &mut Value::from(state.attributes()), &mut |name, text| {
                 self.add_value(record, state, &format!("{path}.{name}"), text);
             });
-            for (name, plain) in state.exposed_credentials() {
+            for (name, plain) in exposed_in(record, id, state) {
                 self.credentials.insert(plain, format!("${{{path}.{name}}}"));
             }
         }

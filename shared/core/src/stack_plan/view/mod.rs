@@ -4,6 +4,7 @@
 //! A view has no secret values. A secret appears as its dynamic reference or as a mask, and its earlier value as a mask. A view
 //! names no execution and no time, except for an expiry, so equal plans give equal bytes.
 
+pub mod allowed;
 pub mod approval;
 pub(crate) mod assets;
 mod build;

@@ -187,10 +187,10 @@ mod tests {
     fn a_terminal_asks_only_for_a_loss() {
         let mut plans = [plan()];
         assert_eq!(
-            approval::concerns(&plans, None),
+            approval::concerns(&plans, crate::input::options::Approval::Broadening),
             ["it may remove values that these stacks read: Api (us-east-1), Jobs (us-east-1)"]
         );
         plans[0].readers.retain(|reader| reader.effect == ReaderEffect::Outdated);
-        assert!(approval::concerns(&plans, None).is_empty());
+        assert!(approval::concerns(&plans, crate::input::options::Approval::Broadening).is_empty());
     }
 }

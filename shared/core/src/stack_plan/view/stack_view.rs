@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::differences::Difference;
 use super::hotfixes::Overwrite;
 use super::secrets::Plaintexts;
+use crate::schema;
 use crate::stack_plan::Operation;
 use crate::stack_plan::permission_changes::{StatementChange, WidenedPermission};
 use crate::state::ResourceLocation;
@@ -385,7 +386,10 @@ impl ResourceView {
 
     /// Whether the step deletes, retains or replaces the resource, or may replace it.
     pub fn may_remove(&self) -> bool {
-        self.may_replace
+        // A handler that gets its deployed properties again, after a given-up update, has no cause for a new resource.
+        let only_repeats =
+            schema::is_custom(&self.type_name) && self.properties.is_empty() && self.is(Operation::Update);
+        (self.may_replace && !only_repeats)
             || matches!(
                 self.operation.get(),
                 Some(Operation::Delete | Operation::Replace | Operation::Retain)

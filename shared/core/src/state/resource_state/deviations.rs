@@ -122,24 +122,6 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.attempted.set(Some(kept)));
     }
 
-    /// Returns the state without the attempted properties that [`Self::keep_unanswered_update`] has kept, or `None` if
-    /// there are none.
-    ///
-    /// The plan of a rollback compares with the returned state, and so does not send these properties again. The
-    /// handler may still be at work, so they are left to the next deploy.
-    pub(crate) fn without_unanswered_update(&self) -> Option<Self> {
-        // Only `keep_unanswered_update` leaves attempted properties without a client token. With a token, they belong
-        // to an update that has yet to be rolled back.
-        let has_kept_properties = self.attempted().next().is_some() && self.failed_call().is_none();
-        if !has_kept_properties {
-            return None;
-        }
-
-        let mut state = self.clone();
-        state.change_cdkd_metadata(|cdkd| cdkd.attempted.set(None));
-        Some(state)
-    }
-
     /// Notes that the run with this nonce could not roll back what a failed update may have changed. This does nothing
     /// if no failed update is on record.
     pub fn note_failed_rollback(&mut self, nonce: &str) {

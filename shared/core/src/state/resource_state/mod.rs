@@ -222,8 +222,23 @@ impl ResourceState {
         !self.cdkd_metadata().protected.is_absent()
     }
 
+    /// Whether that stack policy denied updates in place (`Update:Modify`).
+    pub fn is_frozen(&self) -> bool {
+        !self.cdkd_metadata().frozen.is_absent()
+    }
+
     pub fn set_protected(&mut self, is_protected: bool) {
         self.change_cdkd_metadata(|cdkd| cdkd.protected.set(is_protected.then_some(true)));
+    }
+
+    /// Whether no deploy has overwritten the differences that a pure import has found.
+    pub fn is_as_imported(&self) -> bool {
+        let metadata = self.cdkd_metadata();
+        !metadata.imported_only.is_absent() && metadata.import_overwritten_by.is_absent()
+    }
+
+    pub fn set_frozen(&mut self, is_frozen: bool) {
+        self.change_cdkd_metadata(|cdkd| cdkd.frozen.set(is_frozen.then_some(true)));
     }
 
     /// Returns the value of the resource's tag `cdkd:token`, which proves which create has made it.

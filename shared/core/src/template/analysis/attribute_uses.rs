@@ -1,4 +1,4 @@
-//! Finds the uses of an attribute that would not work if its value were replaced by a dynamic reference.
+//! Finds out whether templates use an attribute as a secret, and the uses that would not work if its value were replaced by a dynamic reference.
 //!
 //! cdkd may keep an attribute of a custom resource in Secrets Manager, and record only a dynamic reference to it
 //! (`secrets/attribute_store/`). Two uses in a template need special care then:
@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::secrets::dynamic_reference::{HEAD, TAIL};
+use crate::secrets::used_attribute::secret_properties;
 use crate::template::{OpenedStack, StackTree, Template, is_condition_met};
 
 /// How templates use one attribute of one resource.
@@ -28,6 +29,10 @@ pub(crate) struct AttributeUses {
     pub delimiters: BTreeSet<String>,
     /// Whether the whole attribute is part of a dynamic reference, and so of the name of a secret or a parameter.
     pub is_in_dynamic_reference: bool,
+    /// Whether the attribute goes into a property that takes a secret, such as `SecretString`.
+    pub is_used_as_secret: bool,
+    /// The outputs of the root stack that have the attribute.
+    pub outputs: Vec<String>,
 }
 
 impl AttributeUses {
@@ -44,10 +49,23 @@ impl AttributeUses {
         let Ok(owning_stack) = tree.stack(&owning_path) else { return uses };
         let names_attribute = |split_input: &str| spellings.occur_in(split_input);
         uses.search_splits(&owning_stack.template, &names_attribute);
-        uses.is_in_dynamic_reference = reaches_dynamic_reference(
-            tree,
-            StackValue::attribute(owning_path.clone(), &logical_id, attribute),
-        );
+        for value in with_receivers(tree, StackValue::attribute(owning_path.clone(), &logical_id, attribute))
+        {
+            // A nested stack whose condition is false is not in the tree.
+            let Ok(stack) = tree.stack(&value.stack) else { continue };
+            if value.stack.is_root() {
+                let outputs = stack.template.outputs.iter();
+                let with_value = outputs.filter(|(_, output)| value.occurs_in(&output.value.to_string()));
+                uses.outputs.extend(with_value.map(|(name, _)| name.clone()));
+            }
+            for expression in active_expressions(stack) {
+                let whole = whole_uses(expression, &stack.conditions);
+                uses.is_in_dynamic_reference |=
+                    dynamic_references(&whole).any(|content| value.occurs_in(content));
+                uses.is_used_as_secret |=
+                    secret_properties(expression).iter().any(|secret| value.occurs_in(&secret.to_string()));
+            }
+        }
 
         let is_passed_on = owning_stack
             .nested_resources()
@@ -195,20 +213,12 @@ fn remove_other_uses(expression: &mut Value, conditions: &IndexMap<String, bool>
     }
 }
 
-/// Whether a whole value is part of a dynamic reference, in its own stack or in one to which it is passed.
-fn reaches_dynamic_reference(tree: &StackTree<'_>, start: StackValue) -> bool {
+/// Returns a value, and all parameters and outputs of other stacks to which it is passed as a whole.
+fn with_receivers(tree: &StackTree<'_>, start: StackValue) -> Vec<StackValue> {
     let mut seen = vec![start.clone()];
     let mut waiting = vec![start];
     while let Some(value) = waiting.pop() {
-        // A nested stack whose condition is false is not in the tree.
         let Ok(stack) = tree.stack(&value.stack) else { continue };
-        for expression in active_expressions(stack) {
-            let uses = whole_uses(expression, &stack.conditions);
-            if dynamic_references(&uses).any(|content| value.occurs_in(content)) {
-                return true;
-            }
-        }
-
         for receiver in value.receivers(stack) {
             if !seen.contains(&receiver) {
                 seen.push(receiver.clone());
@@ -216,7 +226,7 @@ fn reaches_dynamic_reference(tree: &StackTree<'_>, start: StackValue) -> bool {
             }
         }
     }
-    false
+    seen
 }
 
 fn mentions_any_parameter(text: &str, template: &Template) -> bool {

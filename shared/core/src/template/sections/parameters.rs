@@ -2,7 +2,10 @@
 //!
 //! Source: AWS CloudFormation User Guide, "Parameters".
 
-use regex_lite::Regex;
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use regex_lite::{Captures, Regex};
 use serde_json::{Map, Value};
 
 use crate::error::{TemplateLocation, nearest};
@@ -247,24 +250,44 @@ impl Parameter {
         Some(format!("must be one of {}", quoted.join(", ")))
     }
 
-    /// Checks `AllowedPattern`. A pattern with unsupported syntax allows every value, and `bind` lists it for a
-    /// warning.
+    /// Checks `AllowedPattern`. A pattern that cannot be evaluated allows no value.
     fn pattern_violation(&self, value: &str) -> Option<String> {
         let pattern = self.allowed_pattern.as_ref()?;
-        if self.pattern()?.is_match(value) {
-            None
-        } else {
-            Some(format!("must match the pattern `{pattern}`"))
+        let whole_value = fancy_regex::Regex::new(&format!(r"\A(?:{})\z", from_java(pattern)));
+        match whole_value.and_then(|regex| regex.is_match(value)) {
+            Ok(true) => None,
+            Ok(false) => Some(format!("must match the pattern `{pattern}`")),
+            Err(_) => {
+                Some(format!("cannot be checked against the pattern `{pattern}`; write it in simpler syntax"))
+            }
         }
     }
+}
 
-    /// Returns a regular expression that matches whole values. The result is `None` if the declaration has no
-    /// pattern, or if the pattern uses Java syntax that is not supported here: look-around, back references
-    /// or Unicode classes.
-    pub(crate) fn pattern(&self) -> Option<Regex> {
-        let pattern = self.allowed_pattern.as_deref()?;
-        Regex::new(&format!(r"\A(?:{pattern})\z")).ok()
-    }
+/// Rewrites the escapes of a Java pattern that mean something else in Rust. In Java, `\w` and `\p{Alpha}` match only
+/// ASCII, `\Q…\E` quotes a text, and `\<` is no word boundary.
+fn from_java(pattern: &str) -> Cow<'_, str> {
+    static ESCAPE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        let posix_classes = "Lower|Upper|ASCII|Alpha|Digit|Alnum|Punct|Graph|Print|Blank|Cntrl|XDigit|Space";
+        Regex::new(&format!(r"(?s)\\(?:Q(.*?)(?:\\E|\z)|[pP]\{{({posix_classes})\}}|.)")).ok()
+    });
+    let Some(syntax) = ESCAPE.as_ref() else { return pattern.into() };
+    syntax.replace_all(pattern, |escape: &Captures<'_>| {
+        if let Some(quoted) = escape.get(1) {
+            return regex_lite::escape(quoted.as_str());
+        }
+        let letters = &escape[0][1..];
+        let class = match (escape.get(2), letters) {
+            (Some(name), _) => name.as_str().to_lowercase(),
+            (_, "w" | "W") => "word".to_owned(),
+            (_, "d" | "D") => "digit".to_owned(),
+            (_, "s" | "S") => "space".to_owned(),
+            (_, "<" | ">") => return letters.to_owned(),
+            _ => return escape[0].to_owned(),
+        };
+        let negation = if letters.starts_with(char::is_uppercase) { "^" } else { "" };
+        format!("[[:{negation}{class}:]]")
+    })
 }
 
 fn unknown_type_message(type_name: &str) -> String {
@@ -352,7 +375,11 @@ mod tests {
                 "abc1",
                 Some("must match the pattern `[a-z]+|x`"),
             ),
-            (json!({"Type": "String", "AllowedPattern": "(?=x)y"}), "abc", None),
+            (
+                json!({"Type": "String", "AllowedPattern": "(?=x)y"}),
+                "abc",
+                Some("must match the pattern `(?=x)y`"),
+            ),
             (
                 json!({"Type": "String", "NoEcho": "true", "AllowedValues": ["hunter2"]}),
                 "x",

@@ -6,8 +6,10 @@
 
 use cdkd_client::{Error, Result};
 use cdkd_core::error::Cause;
+use cdkd_core::input::allowed_changes::AllowedChange;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::render::plan::without_moves;
+use cdkd_core::stack_plan::view::allowed::without_allowed;
 use cdkd_core::stack_plan::view::approval;
 use cdkd_core::{Code, NextCommand};
 
@@ -87,6 +89,7 @@ impl Approver {
     fn approve(
         self,
         proposal: &Proposal,
+        allowed_changes: &[AllowedChange],
         earlier: EarlierEvents<'_>,
         terminal: &Terminal,
     ) -> Result<Consent> {
@@ -112,8 +115,9 @@ impl Approver {
 
         // With that rule, a person is asked even after `--require-approval never`, for which `may_ask` is false.
         let is_person_available = saved_plan_reason.is_some() || self.may_ask(terminal);
+        let checked = without_allowed(planned.stack_plans(), self.level(), allowed_changes);
         if !is_person_available {
-            let Some(reason) = approval::reason(planned.stack_plans(), self.level_without_question()) else {
+            let Some(reason) = approval::reason(&checked.plans, self.level_without_question()) else {
                 return Ok(Consent::NotNeeded);
             };
             show_plan();
@@ -122,7 +126,7 @@ impl Approver {
 
         // From here on, a person can answer. The plan is deployed without a question if there is no reason to ask.
         let mut concerns = proposal.concerns.clone();
-        concerns.extend(approval::concerns(planned.stack_plans(), self.approval));
+        concerns.extend(approval::concerns(&checked.plans, self.level()));
         concerns.extend(saved_plan_reason);
         if !predictions.is_empty() {
             concerns.push(approval::PREDICTED_REFUSAL.to_owned());
@@ -156,6 +160,7 @@ impl Approver {
         // deploy.
         let planning_terminal = &terminal.for_tentative_run();
         let may_ask = self.may_ask(terminal);
+        let allowed_changes = AllowedChange::parse_all(&request.input.allow_change)?;
         let proposal = Box::pin(Proposal::plan(request, may_ask, planning_terminal)).await?;
         check_installation_is_recent_enough(&proposal.planned, &request.input)?;
 
@@ -168,7 +173,7 @@ impl Approver {
                 with_moves.planned.refusals().iter().any(|refusal| refusal.code == Code::CannotMove.name());
             if !cannot_move {
                 let offer = EarlierEvents { moves: Moves::Offered { without: &proposal.planned }, ..earlier };
-                let consent = self.approve(&with_moves, offer, terminal)?;
+                let consent = self.approve(&with_moves, &allowed_changes, offer, terminal)?;
                 if consent != Consent::WithoutMoves {
                     return Ok((with_moves.planned, consent));
                 }
@@ -179,7 +184,7 @@ impl Approver {
             request.input.move_resources = moves_as_given;
         }
 
-        let consent = self.approve(&proposal, earlier, terminal)?;
+        let consent = self.approve(&proposal, &allowed_changes, earlier, terminal)?;
         Ok((proposal.planned, consent))
     }
 }

@@ -122,10 +122,14 @@ pub fn is_explained_by_plan(error: &Error) -> bool {
 }
 
 impl Approver {
-    /// Returns the level at which a plan is refused if nobody can be asked. It is `Never` with `--yes`, and if the user
-    /// has set no level.
+    /// Returns the approval level. The default is that of the CDK CLI.
+    fn level(self) -> Approval {
+        self.approval.unwrap_or(Approval::Broadening)
+    }
+
+    /// Returns the level at which a plan is refused if nobody can be asked.
     pub fn level_without_question(self) -> Approval {
-        if self.has_yes_flag { Approval::default() } else { self.approval.unwrap_or_default() }
+        if self.has_yes_flag { Approval::Never } else { self.level() }
     }
 
     /// Whether the user may be asked about a plan.
@@ -142,7 +146,6 @@ impl Approver {
             // The run then also fails for everything else about which a person is asked, such as an offer to move
             // resources.
             input.stop_to_ask = true;
-            input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
         }
         input
     }

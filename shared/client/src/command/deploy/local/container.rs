@@ -90,7 +90,7 @@ pub struct Launch<'l> {
     pub options: Vec<String>,
 }
 
-/// The name of a container that uses the host's network. Dropping the value removes the container.
+/// The name of a container. Dropping the value removes the container.
 pub struct Container(String);
 
 impl Container {
@@ -107,7 +107,7 @@ impl Container {
 
         let container = Self(format!("cdkd-local-{}", uuid::Uuid::new_v4()));
         let mut docker_create = docker();
-        docker_create.args(["create", "--network=host", "--name", &container.0]).args(options);
+        docker_create.args(["create", "--name", &container.0]).args(options);
         docker_create.args(environment.plain.iter().map(|(name, value)| format!("--env={name}={value}")));
         // For `--env=NAME` without a value, `docker` takes the value from its own environment.
         docker_create
@@ -119,6 +119,11 @@ impl Container {
 
         run_and_capture(&mut docker_create, Code::InvalidInput, &format!("create a container of `{image}`"))?;
         Ok(container)
+    }
+
+    /// Returns the option of `docker create` with which another container shares the network of this one.
+    pub fn network_option(&self) -> String {
+        format!("--network=container:{}", self.0)
     }
 
     /// Starts the container. The returned process exits when the container does, with the same exit code.

@@ -77,7 +77,9 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     // `_container` is held until the end, because dropping it removes the container.
     let (_container, mut process) = match &package {
         Package::Image { entry_point, command, directory, .. } => {
-            let options = directory.iter().map(|folder| format!("--workdir={folder}")).collect();
+            // The runtime API listens on the loopback of this machine.
+            let mut options = vec!["--network=host".to_owned()];
+            options.extend(directory.iter().map(|folder| format!("--workdir={folder}")));
             let launch = Launch { image: &image, entry_point, command, environment, options };
             let Some(container) = signals.unless_caught(Container::create(launch))? else {
                 return Ok(INTERRUPTED.into());

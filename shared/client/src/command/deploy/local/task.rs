@@ -1,8 +1,8 @@
 //! `local run-task` runs the containers of an ECS task definition with Docker.
 //!
 //! As in ECS, a container starts when the conditions in its `DependsOn` are met, and the task ends when an essential container exits.
+//! The containers share the network of one of them, which publishes the ports of all on the loopback of this machine.
 
-use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{ExitCode, ExitStatus, Stdio};
@@ -45,11 +45,15 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
 
     let signals = Signals::catch()?;
     let volumes_folder = crate::private::temporary_folder("cdkd-volumes-")?;
-    let mut containers = Vec::new();
+    let mut containers = Vec::<TaskContainer<'_>>::new();
     for (definition, image, environment) in prepared {
         let entry_point = &definition.entry_point;
         let command = &definition.command;
-        let options = docker_create_options(definition, volumes_folder.path())?;
+        let mut options = docker_create_options(definition, volumes_folder.path())?;
+        if containers.len() == task.network_owner {
+            options.extend(task.ports().iter().map(|port| format!("--publish=127.0.0.1:{port}:{port}")));
+        }
+        options.extend(containers.get(task.network_owner).map(|owner| owner.container.network_option()));
         let launch = Launch { image: &image, entry_point, command, environment, options };
         let Some(container) = signals.unless_caught(Container::create(launch))? else {
             return Ok(INTERRUPTED.into());
@@ -61,11 +65,10 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     Ok(ended.map_or(INTERRUPTED.into(), exit_code))
 }
 
-/// Fails if another program listens on a port of the task, because the containers use the network of this machine.
+/// Fails if another program listens on a port of the task.
 fn refuse_ports_in_use(task: &Task) -> Result<()> {
-    let ports: BTreeSet<&u16> = task.containers.iter().flat_map(|container| &container.ports).collect();
-    for port in ports {
-        let is_in_use = TcpListener::bind((Ipv4Addr::LOCALHOST, *port))
+    for port in task.ports() {
+        let is_in_use = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
             .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse);
         if is_in_use {
             return Err(Error::with_code(

@@ -3,6 +3,7 @@
 use cdkd_client::{Error, Result};
 use cdkd_core::assembly::input::ALL_STACKS;
 use cdkd_core::assembly::stacks::accounts::{AccountPlan, Accounts};
+use cdkd_core::input::allowed_changes::AllowedChange;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
@@ -65,6 +66,10 @@ pub struct PlanArguments {
     /// `cdk.json`
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     allow_data_loss: Vec<String>,
+    /// Expects this change, so that it needs no approval and fails no plan; replaces `allowChange` in `cdk.json`. It
+    /// gives up no data
+    #[arg(long, value_name = "[CHECKS=]RESOURCE[#PROPERTY]")]
+    allow_change: Vec<String>,
     /// Deploys a Git commit that is older than the live one
     #[arg(long)]
     allow_older_commit: bool,
@@ -170,6 +175,7 @@ impl PlanArguments {
 
     /// Returns the part of the run's input that the flags decide, without the app and its stacks.
     fn input(&self) -> Result<StartDeploy> {
+        AllowedChange::parse_all(&self.allow_change)?;
         let mut input = StartDeploy {
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
             parameters: by_name(&self.parameters),
@@ -178,6 +184,7 @@ impl PlanArguments {
                 .concat(),
             allow_data_loss: self.allow_data_loss.clone(),
             allow_older_commit: self.allow_older_commit,
+            allow_change: self.allow_change.clone(),
             take_over: self.take_over.clone(),
             stack_tags: self.tags.iter().filter(|(key, _)| !key.is_empty()).cloned().collect(),
             notification_arns: self.notification_arns.clone(),
@@ -276,6 +283,7 @@ impl PlanArguments {
             refuse_data_loss: self.refuse_data_loss,
             allow_data_loss: self.allow_data_loss.clone(),
             allow_older_commit: self.allow_older_commit,
+            allow_change: self.allow_change.clone(),
             role_path: self.role_path.clone(),
             ..Self::default()
         };

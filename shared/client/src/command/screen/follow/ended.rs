@@ -6,6 +6,7 @@ use cdkd_core::error::Cause;
 use cdkd_core::render::plan::{Remarks, report_in};
 use cdkd_core::render::result::{OutputView, ResultView, view};
 use cdkd_core::stack_plan::view::StackView;
+use futures::future::join_all;
 use serde_json::Value;
 
 use crate::deploy::approve::is_explained_by_plan;
@@ -148,7 +149,15 @@ pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::O
     };
     let key = output.result.unwrap_or_else(|| format!("{folder}/result.json"));
     let result = read(&key).await.and_then(|text| serde_json::from_slice(&text).ok());
-    let mut ended = Ended::new(result.unwrap_or_else(|| outcome.output.clone()), plan, outcome.error.clone());
+    let mut result = result.unwrap_or_else(|| outcome.output.clone());
+
+    let mut error = outcome.error.clone();
+    let stacks = result.get_mut("stacks").and_then(Value::as_array_mut).into_iter().flatten();
+    let of_stacks = stacks.filter_map(|stack| stack.pointer_mut("/error/details")?.as_object_mut());
+    let details = of_stacks.chain(error.as_mut().map(Error::details_mut));
+    join_all(details.map(|details| client.add_handler_log(details, super::now()))).await;
+
+    let mut ended = Ended::new(result, plan, error);
     if let Some(error) = &mut ended.error {
         cancel::name_canceller(client, folder.trim_start_matches("runs/"), error).await;
     }

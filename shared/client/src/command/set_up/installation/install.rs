@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use cdkd_client::Error;
 use cdkd_client::{Client, InstallOptions, Package, Result};
+use cdkd_core::Code;
 use cdkd_core::NextCommand;
 use cdkd_core::name::Account;
 use clap::Args;
@@ -76,6 +78,10 @@ impl Install {
         if let Some(existing_installation) = &existing_installation {
             keep_custom_asset_storage(&client, existing_installation, &mut parameters, terminal).await;
             warn_of_stacks_left_behind(&client, existing_installation, &parameters, terminal).await;
+        }
+
+        if is_first_installation {
+            check_bootstrap_role(&client, &parameters).await?;
         }
 
         let options = InstallOptions {
@@ -168,6 +174,21 @@ impl Install {
                 "Anyone who is allowed to assume roles in {accounts} can then deploy to this account with all of cdkd's permissions."
             ));
         }
+    }
+}
+
+/// Refuses to put an administrator role beside a restricted one of `cdk bootstrap`, unless `ExecPolicies` asks for it.
+async fn check_bootstrap_role(client: &Client, parameters: &BTreeMap<String, String>) -> Result<()> {
+    if parameters.get("ExecPolicies").is_some_and(|policies| !policies.is_empty()) {
+        return Ok(());
+    }
+    match client.bootstrap_restriction().await? {
+        Some(restriction) if restriction.is_undone_by(parameters) => {
+            let message = format!("{restriction}, but cdkd would deploy as an administrator");
+            Err(Error::with_code(Code::InvalidInput, message)
+                .hint(restriction.remedy(&client.account, &client.region)))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -73,7 +73,7 @@ pub(super) async fn warn_of_stacks_left_behind(
         let names: Vec<String> = left_behind.iter().map(ToString::to_string).collect();
         terminal.announce(&format!(
             "warning: the new state location `s3://{bucket}/{prefix}/` has no state of {}. These stacks keep running, but \
-             cdkd no longer manages them, and a deploy would create their resources a second time. Copy the state there \
+             cdkd refuses to deploy them until their state is there. Copy it \
              first; see docs/reference/storage.md.",
             abridged(&names, MAX_NAMED_STACKS, ", ")
         ));

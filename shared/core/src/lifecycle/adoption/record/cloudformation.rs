@@ -102,6 +102,7 @@ impl Engine<'_> {
         adoption: Adoption<'_>,
     ) -> Result<()> {
         state.set_protected(adoption.stack.protected.contains(address));
+        state.set_frozen(adoption.stack.frozen.contains(address));
         // `handles` are the handles of wait conditions. They stay, because CloudFormation cannot give a condition another handle.
         let is_unadopted = is_unadoptable(state.type_name(), state.id(), state.properties())
             || adoption.stack.handles.contains(address)

@@ -1,9 +1,9 @@
-//! Writes existing resources to the state record, without changing them in AWS. `apply` calls this for each `Adopt`
+//! Writes existing resources to the state record. `apply` calls this for each `Adopt`
 //! step.
 //!
 //! There are two cases. In an *adoption*, cdkd takes over a whole CloudFormation stack, so the resources match the
-//! template. In an *import*, the user names a single resource, which may differ from the template. The next deploy
-//! corrects the differences.
+//! template. In an *import*, the user names a single resource, which may differ from the template. The step then
+//! updates it, unless the run only imports.
 //!
 //! Start with [`Engine::adopt`]. What only one of the cases needs is in a part:
 //!
@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::Engine;
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
 use crate::name::PhysicalId;
@@ -55,14 +55,21 @@ impl Engine<'_> {
         let mut state = target.state_after(&ResourceState::new(target.type_name(), physical_id));
 
         // An earlier invocation of this step may have written the resource already.
-        let is_already_recorded = self.resource(target.address).is_some_and(|recorded| {
-            recorded.has_same_id(&state) && recorded.properties() == state.properties()
-        });
-        if is_already_recorded {
-            return Ok(StepEnd::Unchanged);
+        if let Some(recorded) = self.resource(target.address).filter(|recorded| recorded.has_same_id(&state))
+        {
+            if adoption.is_none() && recorded.type_name() == state.type_name() && recorded.may_deviate() {
+                return Ok(self.update_imported(step, target).await?.did(Work::Adopt));
+            }
+            if recorded.properties() == state.properties() && recorded.type_name() == state.type_name() {
+                return Ok(StepEnd::Unchanged);
+            }
         }
 
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
+        if adoption.is_none() {
+            self.claim_for_import(target, &state).await?;
+        }
+
         // Only Cloud Control and direct calls can read a whole resource (`can_import`). A resource with parts, such as
         // an `AWS::IAM::Policy`, is read part by part below. Any other resource, such as a custom resource, is recorded
         // without a read.
@@ -71,7 +78,7 @@ impl Engine<'_> {
                 Some(model) => {
                     state.set_attributes(attributes(&target.schema, &model));
                     if adoption.is_none() {
-                        self.record_differences_from_template(target, &mut state, &model)?;
+                        self.record_differences_from_template(target, &mut state, &model).await?;
                     }
                 }
                 // The CloudFormation stack lists the resource, but somebody has deleted it in AWS. Other resources may
@@ -88,7 +95,15 @@ impl Engine<'_> {
         } else if step.provisioner.has_parts() {
             self.import_parts(step, target, &mut state).await?;
         }
-        Ok(self.change_record(vec![put(target.address, state)]).await?.did(Work::Adopt))
+        if adoption.is_none() && !step.updates_imported && state.may_deviate() {
+            state.change_cdkd_metadata(|metadata| metadata.imported_only.set(Some(true)));
+        }
+
+        return_if_unfinished!(self.change_record(vec![put(target.address, state)]).await?);
+        if adoption.is_some() {
+            return Ok(StepEnd::Did(Work::Adopt));
+        }
+        Ok(self.update_imported(step, target).await?.did(Work::Adopt))
     }
 
     /// Reads the resource from AWS. Returns `None` if it does not exist.

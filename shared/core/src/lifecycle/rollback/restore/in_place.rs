@@ -33,11 +33,6 @@ impl Rollback<'_> {
         }
         self.restore_record(address, before).await?;
 
-        if let Some(current) =
-            self.engine.resource(address).filter(|current| schema::is_custom(current.type_name()))
-        {
-            self.warn_of_changed_response(address, before, &current);
-        }
         Ok(StepEnd::Did(Work::Restore))
     }
 
@@ -66,49 +61,6 @@ impl Rollback<'_> {
             }
         }
         self.engine.change_record(vec![put(address, state)]).await
-    }
-
-    /// Warns if the handler of a custom resource has answered the rollback with new values, and names the resources
-    /// that still use the old ones.
-    fn warn_of_changed_response(
-        &self,
-        address: &ResourceAddress,
-        before: &ResourceState,
-        current: &ResourceState,
-    ) {
-        let attributes = current.attributes();
-        let changed =
-            before.attributes().into_iter().filter(|(name, value)| attributes.get(name) != Some(value));
-        let mut changed_names: Vec<String> = changed.map(|(name, _)| name).collect();
-        if !before.has_same_id(current) {
-            changed_names.push("the physical id".to_owned());
-        }
-        if changed_names.is_empty() {
-            return;
-        }
-
-        let mut users = Vec::new();
-        for (user, state) in self.engine.record().resource_states() {
-            // A resource without a step is as it was before the run.
-            let state_before_run = match self.plan.step(user) {
-                Ok(step) => step.before.as_ref(),
-                Err(_) => Some(state),
-            };
-            if let Some(earlier) = state_before_run
-                && earlier.depends_on().any(|dependency| dependency == address)
-            {
-                users.push(format!("`{user}`"));
-            }
-        }
-        users.push("the outputs of the stack".to_owned());
-
-        let warning = format!(
-            "the custom resource `{address}` returned different values for {} during the rollback. The \
-             earlier values are still used in {}. Deploy again to pass the new values on",
-            changed_names.join(" and "),
-            users.join(" and ")
-        );
-        self.engine.log.warn(address, warning);
     }
 }
 

@@ -77,7 +77,9 @@ impl Rollback<'_> {
         // resource, as a second policy for the same bucket does.
         steps.retain(|step| match step {
             _ if !is_selected(step.address()) => false,
-            RollbackStep::Delete { address, state } => self.overrides_earlier(address, state),
+            RollbackStep::Delete { address, state } => {
+                self.is_imported(address) || self.overrides_earlier(address, state)
+            }
             _ => true,
         });
 
@@ -130,11 +132,14 @@ impl Rollback<'_> {
         if is_created_again || has_new_id_from_handler { current } else { state }
     }
 
+    fn is_imported(&self, address: &ResourceAddress) -> bool {
+        self.plan.step(address).is_ok_and(|step| step.operation == Operation::Adopt)
+    }
+
     /// Whether a new resource has taken an API stage from an earlier resource, or overwritten an attachment such as a
-    /// bucket policy. An imported resource does not count, because its rollback only takes it off the record.
+    /// bucket policy. An imported resource does not count, because it is not deleted.
     fn overrides_earlier(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        let is_imported = self.plan.step(address).is_ok_and(|step| step.operation == Operation::Adopt);
-        !is_imported
+        !self.is_imported(address)
             && (served_stage(state).is_some() || self.is_shared(&RecordedResource::live(address, state)))
     }
 
@@ -156,8 +161,16 @@ impl Rollback<'_> {
             return Ok(StepEnd::Unfinished);
         };
 
+        if self.is_imported(id)
+            && engine.resource(id).is_some_and(|state| {
+                Some(state.type_name()) == self.plan.step(id).ok().map(|step| &step.type_name)
+            })
+        {
+            return_if_unfinished!(Box::pin(engine.restore_as_imported(id)).await?);
+        }
+
         let end = match step {
-            RollbackStep::Delete { state, .. } if served_stage(state).is_some() => {
+            RollbackStep::Delete { state, .. } if served_stage(state).is_some() && !self.is_imported(id) => {
                 let no_returning_deployment = None;
                 Box::pin(engine.hand_stage_over(id, state, no_returning_deployment)).await?.into()
             }

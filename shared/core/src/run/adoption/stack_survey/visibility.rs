@@ -90,7 +90,7 @@ impl StackSurvey<'_> {
             Visibility::Secret
         } else if has_only_known_secrets(step) || is_needed_as_text || is_in_dynamic_reference {
             Visibility::Plain
-        } else if is_credential(&step.desired, name, &attribute_values) {
+        } else if uses.is_used_as_secret || is_credential(&step.desired, name, &attribute_values) {
             Visibility::Secret
         } else {
             // Only the parts that are visible elsewhere anyway are recorded as plain text.

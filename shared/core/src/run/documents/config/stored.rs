@@ -23,6 +23,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::Claims;
 use crate::digest::Digest;
 use crate::error::Cause;
+use crate::input::allowed_changes::AllowedChange;
 use crate::input::commit::Commit;
 use crate::input::expiry::ExpiryRequest;
 use crate::input::moves::MoveResources;
@@ -89,6 +90,8 @@ struct StoredGuardsAndRequests {
     only_imports: bool,
     #[serde(skip_serializing_if = "is_default")]
     allows_older_commit: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    allow_change: Vec<AllowedChange>,
 }
 
 impl From<StoredTask> for DeployTask {
@@ -98,6 +101,7 @@ impl From<StoredTask> for DeployTask {
             options,
             guards: Guards {
                 approval: review.require_approval,
+                allowed_changes: review.allow_change,
                 stops_to_ask: review.stops_to_ask,
                 data: DataGuard { is_strict: review.refuses_data_loss, allowed: review.allow_data_loss },
                 approved: review.approved.map(ApprovedPlan::Deploy),
@@ -141,6 +145,7 @@ impl From<DeployTask> for StoredTask {
 
         let review = StoredGuardsAndRequests {
             require_approval: guards.approval,
+            allow_change: guards.allowed_changes,
             stops_to_ask: guards.stops_to_ask,
             refuses_data_loss: guards.data.is_strict,
             retires,

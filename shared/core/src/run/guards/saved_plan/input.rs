@@ -64,6 +64,12 @@ fn first_field_name(object: &Value) -> Option<String> {
 /// Removes the fields of an input that only affect how a plan is carried out, not what it changes.
 pub(super) fn without_execution_settings(request: DeployRequest) -> DeployRequest {
     let options = request.start.options.split().planning;
-    let start = StartDeploy { options, plan_id: None, started_by: String::new(), ..request.start };
+    let start = StartDeploy {
+        options,
+        plan_id: None,
+        started_by: String::new(),
+        allow_change: Vec::new(),
+        ..request.start
+    };
     DeployRequest { import_existing_resources: request.import_existing_resources, ..start.into() }
 }

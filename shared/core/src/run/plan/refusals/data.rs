@@ -6,7 +6,7 @@
 //! - `loses_data`: the step deletes data, or *abandons* it: the store stays in AWS, but the app gets an empty one.
 //! - `gives_up_store`: a resource without data, such as a function, switches from a store of another stack to an empty one.
 //! - `retyped_store`: the template gives the logical id of a store another type.
-//! - `breaks_protection`: the step removes a resource that the stack policy of an adopted stack protected.
+//! - `breaks_protection`: the step removes or updates a resource that the stack policy of an adopted stack protected.
 //! - `may_empty_moved_store`: the step deletes a custom resource whose store has just moved.
 //!
 //! Each loss is refused, unless `--allow-data-loss` names it or [`GuardedData`] leaves it out.
@@ -31,7 +31,7 @@ use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
 use crate::stack_plan::removal::losses::{
     abandons_data, breaks_protection, gives_up_store, has_uncertain_replacement, has_unknown_delete_handler,
-    loses_data, loses_only_logs, may_empty_moved_store, retyped_store,
+    loses_data, loses_only_logs, may_empty_moved_store, retyped_store, updates_frozen,
 };
 use crate::stack_plan::rollback::retained::adoption_hint;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
@@ -99,6 +99,12 @@ impl Loss<'_> {
         let type_name = &step.type_name;
         let is_destroy = self.stack.deployment().is_none();
 
+        if let Some(property) = &step.lessened_retention {
+            return format!(
+                "the deploy would change {property} of the imported `{name}` ({type_name}), so that AWS may delete its data sooner"
+            );
+        }
+
         if let Some(old_store) = retyped_store(step) {
             let old_type = old_store.type_name();
             return format!(
@@ -124,6 +130,12 @@ impl Loss<'_> {
             return format!(
                 "the deploy would replace the whole value of `{name}` ({type_name}), because its \
                  {property} changes. Anything that was entered into the secret by hand would be lost"
+            );
+        }
+
+        if updates_frozen(step) && !loses_data(step) {
+            return format!(
+                "the deploy may update `{name}` ({type_name}), which the stack policy denied in CloudFormation"
             );
         }
 
@@ -287,6 +299,10 @@ impl RunPlan<'_> {
         let step = loss.step;
         let id = &step.address;
 
+        if step.lessened_retention.is_some() {
+            return Some("give the app the setting that the resource has now; otherwise ".to_owned());
+        }
+
         if let Some(old_store) = retyped_store(step) {
             // A table can be adopted as a global table, for example, but not as a bucket.
             let can_be_adopted = kind_of(old_store.type_name()) == kind_of(&step.type_name);
@@ -374,9 +390,10 @@ impl RunPlan<'_> {
         let key = loss.stack.key();
         let step = loss.step;
         let how_to_keep = self.how_to_keep(loss).unwrap_or_default();
+        let what = if updates_frozen(step) && !loses_data(step) { "update" } else { "loss" };
 
         let error = Error::new(Code::DataLossRefused, loss.message())
-            .hint(format!("{how_to_keep}allow the loss with `{flags}`"))
+            .hint(format!("{how_to_keep}allow the {what} with `{flags}`"))
             .detail("stack", key.stack.as_str())
             .detail("region", key.region.as_str())
             .detail("logicalId", &step.address);

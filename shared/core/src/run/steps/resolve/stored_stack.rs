@@ -113,6 +113,7 @@ impl Baseline {
         stack.routing = routing;
         stack.on_export_change = task.options.on_export_change;
         stack.only_forgets = task.requests.only_forgets;
+        stack.only_imports = task.requests.only_imports;
         stack.adopted.clone_from(&config.adopted);
         stack.existing.clone_from(&config.existing);
         // A real run finishes the open calls before it plans, but a dry run has to leave them open.
@@ -129,6 +130,8 @@ pub fn follow_prepared(stack: &mut UnplannedStack, prepared: &PreparedStack) {
     stack.existing.extend(prepared.existing.clone());
     stack.allowed_leftovers.clone_from(&prepared.allowed_leftovers);
     stack.held_by_leftovers.clone_from(&prepared.held_by_leftovers);
+    stack.secret_outputs.clone_from(&prepared.secret_outputs);
+    stack.held_by_readers.clone_from(&prepared.held_by_readers);
     stack.exports_to_retire.clone_from(&prepared.retire);
     // The stack was new when the run began. Its record has only the resources that this run has created early.
     if prepared.early.is_some() {

@@ -17,13 +17,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-pub(crate) use self::overlay::is_function_call;
 pub(crate) use self::withheld::has_hidden_text;
 use super::compare::{Difference, Differences, compare, deployed, is_nothing};
 use crate::json::{items_or_single, strings};
 use crate::provider::single_resource_stack::without_resource_attributes;
-use crate::resource_types::{facts, removed_by_import};
-use crate::schema::TypeSchema;
+use crate::resource_types::{default_value, facts, import_writes_nothing, removed_by_import};
+use crate::schema::{TypeSchema, loosely_equal};
 use crate::stack_plan::shared_lists;
 use crate::state::ResourceState;
 
@@ -134,7 +133,28 @@ impl<'a> LiveModel<'a> {
         for name in removed_by_import(type_name) {
             self.add_property_that_import_removes(name, &mut live_properties);
         }
+        // An import also writes the default of a property that the template lacks, and so would switch on an event source
+        // mapping that was paused by hand.
+        for (name, value) in self.model.as_object().into_iter().flatten() {
+            if live_properties.properties.get(name).is_none() && self.differs_from_default(name, value) {
+                live_properties.properties[name] = value.clone();
+                live_properties.differences.push(Difference {
+                    property: name.clone(),
+                    before: None,
+                    now: Some(value.clone()),
+                });
+            }
+        }
         live_properties
+    }
+
+    /// Whether a number or a switch that the app does not set is known to have another value than its default.
+    fn differs_from_default(&self, name: &str, value: &Value) -> bool {
+        let type_name = self.state.type_name();
+        let default = default_value(type_name, name, self.state.properties());
+        !import_writes_nothing(type_name)
+            && (value.is_boolean() || value.is_number())
+            && default.is_some_and(|default| !loosely_equal(&default, value))
     }
 
     /// Returns the whole live value of a property, if a template may have it.

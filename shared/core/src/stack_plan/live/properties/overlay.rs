@@ -1,7 +1,8 @@
 //! Writes the live values of a resource into another template, and keeps its intrinsic functions where nothing differs.
 //! Start at [`LiveProperties::copy_live_changes_into`].
 
-use serde_json::{Map, Value};
+use crate::json::is_function_call;
+use serde_json::Value;
 
 use super::LiveProperties;
 use crate::stack_plan::live::compare::changed_properties;
@@ -48,9 +49,4 @@ fn overlay(target: &mut Value, recorded: &Value, live: &Value) {
         }
         (target, ..) => target.clone_from(live),
     }
-}
-
-/// Whether an object of a template calls an intrinsic function.
-pub(crate) fn is_function_call(members: &Map<String, Value>) -> bool {
-    members.len() == 1 && members.keys().all(|name| name == "Ref" || name.starts_with("Fn::"))
 }

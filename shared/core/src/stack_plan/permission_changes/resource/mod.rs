@@ -101,7 +101,7 @@ impl<'v> Models<'v> {
     /// `at_worst` has the properties of such resources, with these values as unknown. They take precedence over the
     /// desired properties of the step.
     pub fn for_step(step: &'v Step, at_worst: &'v BTreeMap<ResourceAddress, Value>) -> Self {
-        let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
+        let before = step.properties_before().unwrap_or(&Value::Null);
         let after = match step.operation {
             Operation::Delete => &Value::Null,
             _ => at_worst.get(&step.id).unwrap_or(&step.desired),

@@ -40,6 +40,22 @@ use crate::template::DeletionPolicy;
 /// Stands for the nonce of a failed delete in a leftover that its handler has replaced, and that has got no `Delete`.
 pub(crate) const REPLACED_BY_HANDLER: &str = "replacedByHandler";
 
+/// The resources of a stack that stay although the app has replaced or removed them, because stacks outside of the run
+/// still use their values through `Fn::GetStackOutput`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldByReaders {
+    /// The fingerprints of the resources.
+    pub resources: BTreeSet<String>,
+    /// The stacks, each as `Stack (region)`.
+    pub readers: BTreeSet<String>,
+}
+
+impl HeldByReaders {
+    pub fn is_empty(&self) -> bool {
+        self.resources.is_empty()
+    }
+}
+
 /// The leftovers that a run does not try to delete. Each set names its resources by their `resource_key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

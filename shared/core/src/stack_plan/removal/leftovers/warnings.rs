@@ -1,13 +1,18 @@
 //! Words the warnings about spared leftovers, and the hints on how to get rid of one. Start at
 //! `Plan::warnings_of_leftovers`.
 
+use std::collections::BTreeSet;
+
+use super::HeldByReaders;
 use super::{REPLACED_BY_HANDLER, SparedLeftovers, needs_consent};
 use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::schema::is_custom;
 use crate::stack_plan::Plan;
+use crate::stack_plan::Step;
 use crate::stack_plan::ownership::Taint;
+use crate::stack_plan::values::provenance::fingerprint;
 use crate::state::ResourceState;
 
 impl Plan {
@@ -56,6 +61,24 @@ impl Plan {
             ));
         }
         warnings
+    }
+
+    /// Returns the warning about the resources that stay for readers. Call it before `spare`, which removes the steps.
+    pub(crate) fn warning_of_readers(&self, held: &HeldByReaders) -> Option<String> {
+        let is_held = |step: &&Step| {
+            step.before.as_ref().is_some_and(|state| held.resources.contains(&fingerprint(state)))
+        };
+        let addresses: BTreeSet<String> =
+            self.steps().filter(is_held).map(|step| format!("`{}`", step.address)).collect();
+        let readers = Vec::from_iter(held.readers.iter().cloned()).join(", ");
+        (!addresses.is_empty()).then(|| {
+            format!(
+                "{} keeps the old {} for {readers}, which may still use a value that it has read, so its delete stays \
+                 pending until that is deployed again; the next deploy of {0} then makes it",
+                self.key,
+                Vec::from_iter(addresses).join(", ")
+            )
+        })
     }
 
     /// Returns a warning for each delete that `spared` postpones in a run which only releases resources.

@@ -3,10 +3,14 @@
 
 use super::{RollbackResources, identity_of};
 use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::next_command::NextCommand;
 use crate::resource_types::{holds_data, snapshot};
 use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::removal::companions;
 use crate::stack_plan::{Operation, Phase, Step};
+use crate::state::Record;
 use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceState};
 use crate::template::DeletionPolicy;
@@ -43,6 +47,38 @@ impl RollbackResources {
                 is_pending_without_data || self.created.contains(&identity_of(state))
             }
         }
+    }
+
+    /// Whether a step lets go of a resource that one of the rolled-back runs has imported.
+    pub(crate) fn undoes_import(&self, step: &Step) -> bool {
+        let origin = step.before.as_ref().and_then(ResourceState::origin);
+        let is_imported =
+            matches!(origin, Some(Origin::Import { run }) if self.rolled_back_runs.contains(run));
+        is_imported && step.operation == Operation::Retain && !step.is_pending_delete()
+    }
+
+    /// Refuses a rollback to the time between a pure import and the deploy that has overwritten its differences. The
+    /// template of that time does not say what the resource had.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack`.
+    pub(crate) fn check_imported(&self, key: &RecordKey, record: &Record) -> Result<()> {
+        for (address, state) in record.resource_states() {
+            if let Some(Origin::Import { run }) = state.origin()
+                && let Some(overwriting_run) = state.cdkd_metadata().import_overwritten_by.get()
+                && self.rolled_back_runs.contains(overwriting_run)
+                && !self.rolled_back_runs.contains(run)
+            {
+                let message = format!(
+                    "`{address}` of {key} differed from the app when it was imported, so no earlier template restores it"
+                );
+                let command = NextCommand::rollback_to([key], &format!("{run}~1"));
+                return Err(Error::new(Code::CannotRollBack, message).hint(format!(
+                    "go back to before the import with {command}, which restores the resource and leaves it in AWS"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Whether a resource is left over from before the earlier deploy. The rollback postpones its delete.

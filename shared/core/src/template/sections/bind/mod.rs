@@ -72,9 +72,6 @@ pub struct BoundParameters {
     pub fetched: IndexMap<String, String>,
     /// The parameters that are declared `NoEcho`. Their values are dynamic references or empty.
     pub no_echo: Vec<String>,
-    /// The parameters whose `AllowedPattern` uses Java syntax that cdkd does not support. Their values were
-    /// not matched against it, so the run has to warn about them.
-    pub unmatched: Vec<String>,
 }
 
 impl BoundParameters {
@@ -125,11 +122,6 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
         let at = section_location.down(name.as_str());
         if parameter.no_echo {
             bound.no_echo.push(name.clone());
-        }
-        // `Parameter::pattern` returns `None` for some Java syntax, such as the look-ahead in `(?!aws).*`.
-        let has_unsupported_pattern = parameter.allowed_pattern.is_some() && parameter.pattern().is_none();
-        if has_unsupported_pattern {
-            bound.unmatched.push(name.clone());
         }
         match choose_value(name, parameter, sources) {
             Ok((origin, node)) => {

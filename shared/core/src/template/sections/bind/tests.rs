@@ -183,9 +183,30 @@ fn the_constraint_description_becomes_the_hint() {
         "ConstraintDescription": "digits only"});
     let error = bind(&parameter(&declaration), &ParameterSources::default()).unwrap_err();
     assert_eq!(error.hint_text(), Some("digits only"));
-    let declaration = json!({"Type": "String", "Default": "ab", "AllowedPattern": "(?!a)b"});
-    let bound = bind(&parameter(&declaration), &ParameterSources::default()).unwrap();
-    assert_eq!(bound.unmatched, ["P"]);
+}
+
+#[test]
+fn a_pattern_is_matched_as_in_java() {
+    for (pattern, valid, invalid) in [
+        ("(?!aws).*", "jobs", "aws-jobs"),
+        (r"^(?=.*\d)[\w-.]{2,}(?<!-)$", "a-1.", "é1"),
+        (r"(\p{Alpha})\1\S++", "aa!", "ab!"),
+        (r"(?i)\Qa.b\E\p{L}\<", "A.Bé<", "axbé<"),
+        (r"[^\s\\d]+\/", "a1/", "d/"),
+    ] {
+        let accepts = |value: &str| {
+            let declaration = json!({"Type": "String", "Default": value, "AllowedPattern": pattern});
+            bind(&parameter(&declaration), &ParameterSources::default()).is_ok()
+        };
+        assert!(accepts(valid) && !accepts(invalid), "{pattern}");
+    }
+    let unreadable = json!({"Type": "String", "Default": "a", "AllowedPattern": "[a"});
+    assert!(
+        bind(&parameter(&unreadable), &ParameterSources::default())
+            .unwrap_err()
+            .message()
+            .contains("cannot be checked")
+    );
 }
 
 #[test]
@@ -204,7 +225,7 @@ fn bound_parameters_can_be_read_back_from_a_plan() {
     let bound = bind(&template, &ParameterSources::default()).unwrap();
     let document = json!(bound);
     assert_eq!(serde_json::from_value::<BoundParameters>(document.clone()).unwrap(), bound);
-    for field in ["values", "sources", "fetched", "noEcho", "unmatched"] {
+    for field in ["values", "sources", "fetched", "noEcho"] {
         let mut without = document.clone();
         without[field].take();
         serde_json::from_value::<BoundParameters>(without).unwrap_err();

@@ -7,6 +7,7 @@ use crate::next_command::NextCommand;
 use crate::run::documents::config::Task;
 use crate::run::guards::rules;
 use crate::run::plan::StackPlan;
+use crate::stack_plan::view::allowed::without_allowed;
 use crate::stack_plan::view::{StackView, approval};
 
 impl Judge<'_> {
@@ -34,11 +35,13 @@ impl Judge<'_> {
         let guards = &self.plan.guards;
         // With `stops_to_ask`, the run stops for all that `cdkdctl` would ask a user at a terminal to confirm.
         // Otherwise only the approval level counts.
+        let checked = without_allowed(views, guards.approval, &guards.allowed_changes);
         let reason = if guards.stops_to_ask {
-            approval::first_question(views, guards.approval, self.external.predicts_refusal())
+            approval::first_question(&checked.plans, guards.approval, self.external.predicts_refusal())
         } else {
-            approval::reason(views, guards.approval)
+            approval::reason(&checked.plans, guards.approval)
         };
+        self.verdict.notices.extend(checked.notices);
 
         if let Some(reason) = reason {
             let error = needs_approval(&reason);

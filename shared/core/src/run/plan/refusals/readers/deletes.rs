@@ -15,15 +15,20 @@ fn may_delete_resource(step: &Step) -> bool {
 }
 
 impl StackPlan {
+    /// Returns the steps that delete a resource, or may do so. A replacement whose old resource is held does not.
+    pub(super) fn possibly_deleting_steps(&self) -> impl Iterator<Item = &Step> {
+        let plan = self.plan();
+        plan.steps().filter(|step| may_delete_resource(step) && !plan.spared_leftovers.is_held(step))
+    }
+
     /// Whether the plan deletes a resource, or may do so.
     pub(in crate::run::plan::refusals) fn may_delete(&self) -> bool {
-        self.plan().steps().any(may_delete_resource)
+        self.possibly_deleting_steps().next().is_some()
     }
 
     /// Returns the resources that the plan deletes, or may delete.
     pub(crate) fn possibly_deleted_resources(&self) -> DeletedResources {
-        let steps = self.plan().steps().filter(|step| may_delete_resource(step));
-        DeletedResources::from_steps(steps, self.record())
+        DeletedResources::from_steps(self.possibly_deleting_steps(), self.record())
     }
 
     /// Whether the plan may delete a resource that has moved here, and that was in an output of its former stack.
@@ -33,14 +38,17 @@ impl StackPlan {
 
     /// Returns the recorded states of the resources that the plan deletes, or may delete.
     pub(super) fn possibly_deleted_states(&self) -> impl Iterator<Item = &ResourceState> {
-        self.plan().steps().filter(|step| may_delete_resource(step)).filter_map(|step| step.before.as_ref())
+        self.possibly_deleting_steps().filter_map(|step| step.before.as_ref())
     }
 
     /// Whether the plan deletes a leftover.
     pub(in crate::run::plan::refusals) fn deletes_leftovers(&self) -> bool {
-        let deploy = self.record().deploy().unwrap_or_default();
-        // `has_left_over` says that the last deploy has removed the resource from the template, and has yet to delete it.
-        let is_leftover = |step: &Step| step.is_pending_delete() || deploy.has_left_over(&step.id);
-        self.plan().deletes.iter().any(|step| may_delete_resource(step) && is_leftover(step))
+        self.plan().deletes.iter().any(|step| may_delete_resource(step) && self.is_leftover(step))
+    }
+
+    /// Whether an earlier deploy has replaced the resource of a step or removed it from the template.
+    pub(super) fn is_leftover(&self, step: &Step) -> bool {
+        step.is_pending_delete()
+            || self.record().deploy().is_some_and(|deploy| deploy.has_left_over(&step.id))
     }
 }

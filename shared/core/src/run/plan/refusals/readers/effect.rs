@@ -14,7 +14,7 @@ use crate::state::Record;
 
 /// The value of an output after the deploy.
 #[derive(Debug, PartialEq)]
-enum NextValue {
+pub(super) enum NextValue {
     Known(Value),
     /// The value is known only during the deploy.
     Unknown,
@@ -57,13 +57,13 @@ impl StackPlan {
     }
 
     /// Returns the recorded value of an output of the stack or nested stack at `path`.
-    fn current_value(&self, path: &StackPath, output: &str) -> Option<Value> {
+    pub(super) fn current_value(&self, path: &StackPath, output: &str) -> Option<Value> {
         let (_, record) = self.records().into_iter().find(|(record_path, _)| *record_path == path)?;
         record.outputs().shift_remove(output)
     }
 
     /// Returns the value that an output will have after the run.
-    fn next_value(&self, path: &StackPath, output: &str) -> NextValue {
+    pub(super) fn next_value(&self, path: &StackPath, output: &str) -> NextValue {
         let Some(deployment) = self.deployment() else { return NextValue::Removed };
         let Some(stack) = deployment.planned.parts.get(path) else { return NextValue::Removed };
         let outputs = &stack.listing;

@@ -2,7 +2,7 @@
 //! stacks that only depend on it (requirements G13, G14).
 //!
 //! Unlike an import, such a read does not protect the output. Readers in the run are deployed before the deletes.
-//! Readers outside of the run cause a warning, and refuse only the destroy of an expired stack. A *leftover* is a
+//! Readers outside of the run hold their resources in a deploy, and refuse only the destroy of an expired stack. A *leftover* is a
 //! resource that an earlier deploy has replaced or removed, but not yet deleted.
 //!
 //! Start with `affected_readers`, which the plan and the warnings show. A reader is either *outdated* (it keeps an old
@@ -19,11 +19,13 @@
 //!
 //! - `deletes` says which resources a plan may delete.
 //! - `effect` decides whether one reader is outdated or loses a resource.
+//! - `holds` finds the resources that stay for readers outside of the run.
 //! - `waiting` decides whether the deletes of a stack wait for other stacks of the run.
 //! - `warnings` words the warnings about readers.
 
 mod deletes;
 mod effect;
+mod holds;
 mod waiting;
 mod warnings;
 

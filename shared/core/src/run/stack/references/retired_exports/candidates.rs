@@ -98,7 +98,7 @@ fn drops_import(consumer: &Consumer, stacks: &[Candidate], retired: &[Retirement
 }
 
 impl UnplannedStack {
-    /// Whether the stack keeps a resource that has left its templates, and whose delete has failed.
+    /// Whether the stack keeps a resource that has left its templates, and whose delete has failed or waits for readers.
     ///
     /// A custom resource does not count: as in CloudFormation, it no longer protects its imports once its delete has failed.
     fn has_stuck_delete(&self) -> bool {
@@ -111,7 +111,7 @@ impl UnplannedStack {
         let has_failed_delete = self.record.pending_resources().any(|pending| has_failed(&pending))
             || self.record.resource_states().filter(has_failed).any(|(address, _)| is_unwanted(address));
         // A stack that the run removes, as in a prune, abandons such a resource, and so keeps no import for it.
-        has_failed_delete && !self.reason().leaves()
+        (has_failed_delete || !self.held_by_readers.is_empty()) && !self.reason().leaves()
     }
 
     /// Returns the exports that the stack imports only for a resource whose delete keeps failing. The producers retire

@@ -63,6 +63,22 @@ impl UnplannedStack {
     ) -> BTreeSet<ResourceAddress> {
         let mut ids = self.record.retired_exports().get(name).cloned().unwrap_or_default();
         ids.extend(all_resources.found_in(value).cloned());
+        ids.extend(self.resources_behind_in(path, record, value));
+        ids
+    }
+
+    /// Returns the resources that the deployed template names in the outputs that have this value.
+    pub(crate) fn resources_behind(&self, path: &StackPath, value: &Value) -> BTreeSet<ResourceAddress> {
+        self.record_at(path).map_or_default(|record| self.resources_behind_in(path, record, value))
+    }
+
+    fn resources_behind_in(
+        &self,
+        path: &StackPath,
+        record: &Record,
+        value: &Value,
+    ) -> BTreeSet<ResourceAddress> {
+        let mut ids = BTreeSet::new();
         let outputs = record.outputs();
         let Some(deployed) = self.deployed.templates.get(path) else {
             return ids;

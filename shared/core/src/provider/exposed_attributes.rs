@@ -1,0 +1,40 @@
+//! Finds the attributes of custom resources that a record has in plain text, although they are secrets.
+
+use serde_json::{Value, json};
+
+use super::custom_attributes::replace_credential;
+use crate::address::ResourceAddress;
+use crate::json::strings;
+use crate::schema::names_in;
+use crate::secrets::dynamic_reference::HEAD;
+use crate::secrets::used_attribute::secret_properties;
+use crate::state::{Record, ResourceState};
+
+/// Returns the names and values of the plaintext attributes of a resource that look like credentials, or that a
+/// dependent uses as a secret. The app may have begun to do so after the handler's last response.
+pub fn exposed_in(
+    record: &Record,
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> Vec<(String, String)> {
+    state.exposed_credentials_or(&|_, text| {
+        let dependents =
+            record.resource_states().map(|(_, other)| other).filter(|other| depends_on(other, address));
+        let secrets =
+            dependents.flat_map(|other| secret_properties(other.properties())).filter_map(Value::as_str);
+        // A text in a dynamic reference only names a secret.
+        let mut plain_secrets = secrets.filter(|secret| !secret.contains(HEAD));
+        let has_text = |secret: &str| {
+            replace_credential(secret, text, "") != secret || secret.contains(&json!(text).to_string())
+        };
+        plain_secrets.any(has_text) && !strings(&resource_names(record)).any(|name| name.contains(text))
+    })
+}
+
+pub(crate) fn resource_names(record: &Record) -> Value {
+    record.resource_states().map(|(_, state)| names_in(state.type_name(), state.properties())).collect()
+}
+
+pub(crate) fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
+    state.depends_on().any(|dependency| dependency == address)
+}
