@@ -1,7 +1,7 @@
 //! Checks the guarantees for *readers*, the stacks that use `Fn::GetStackOutput`.
 //!
 //! Unlike an import, a read never blocks a change that a user has asked for. But the readers in a run have to get their
-//! new values before an old resource is deleted, and a scheduled run must not delete a resource that any reader uses.
+//! new values before an old resource is deleted, a deploy keeps it for the others, and a scheduled run must not delete a resource that any reader uses.
 
 use std::collections::BTreeSet;
 
@@ -113,6 +113,17 @@ impl Scene<'_> {
             run.intent.versions.values().flat_map(|version| self.checker.versions[*version].reads());
         if run.intent.removes(owner) && planned.any(|(producer, _)| producer == owner) {
             return Ok(());
+        }
+
+        // A replacement under the same name cannot keep the old resource.
+        let can_keep = run.intent.command == Command::Deploy
+            && run.has_succeeded()
+            && !run.intent.removes(owner)
+            && self.before.resources.contains_key(&delete.id)
+            && !self.after.resources.contains_key(&delete.id);
+        if can_keep && !members.contains(&reader) && self.checker.is_plain(reader) {
+            let what = (Invariant::NothingHeldGoes, "a deploy deletes under a reader outside of the run");
+            return ensure(!self.reads_from(reader, owner, &BTreeSet::new()), what, detail);
         }
 
         let what = (Invariant::NothingHeldGoes, "a resource is deleted under a reader in the same run");
