@@ -43,6 +43,7 @@ const HARMLESS: [(&str, &[&str]); 7] = [
             "deploy git.ancestors",
             "deploy git.dirty",
             "deploy allowOlderCommit",
+            "deploy allowChange",
         ],
     ),
     ("it only leaves changes out of the template of an ordinary deploy", &["deploy importOnly"]),
