@@ -27,7 +27,12 @@ pub struct Terminal {
 impl Terminal {
     pub fn open(account: &Account, arguments: &[String]) -> Result<Self> {
         let mut command = account.command(workspace::python()?)?;
-        command.args(["-c", PTY, "cdkdctl"]).args(arguments).env("NO_COLOR", "1").env("TERM", "xterm");
+        command
+            .args(["-c", PTY, "cdkdctl"])
+            .args(arguments)
+            .env_remove("CDK_REQUIRE_APPROVAL")
+            .env("NO_COLOR", "1")
+            .env("TERM", "xterm");
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.map_err(|error| format!("the terminal: {error}"))?;
         let mut screen = child.stdout.take().ok_or("the terminal has no output")?;

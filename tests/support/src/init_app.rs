@@ -119,6 +119,7 @@ impl<'a> InitApp<'a> {
             .args(["-c", TERMINAL])
             .arg(local_program("cdkdctl")?)
             .env("TERM", "xterm")
+            .env_remove("CDK_REQUIRE_APPROVAL")
             .stdin(Stdio::null());
         Ok(command)
     }

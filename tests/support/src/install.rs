@@ -68,6 +68,8 @@ impl Api {
         command
             .env_remove("CDK_PROFILE")
             .env_remove("CDK_ROLE_ARN")
+            // As in a pipeline. Whoever tests the default, or has a terminal, removes the variable.
+            .env("CDK_REQUIRE_APPROVAL", "never")
             .env("AWS_CONFIG_FILE", "/dev/null")
             .env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null")
             .env("AWS_ENDPOINT_URL", self.endpoint())
