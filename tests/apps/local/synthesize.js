@@ -55,7 +55,9 @@ event=$(wget -qO- $api/next) && wget -qO- --post-data "[$event, \\"$TOKEN\\"]" $
     image: ecs.ContainerImage.fromEcrRepository(asset.repository, asset.imageTag), readonlyRootFilesystem: true,
     environment: { PATH: "/app/bin" },
   });
-  add(new ecs.FargateTaskDefinition(stack, "Endless"), "only", "echo running; sleep 600");
+  add(new ecs.FargateTaskDefinition(stack, "Endless"), "only", "httpd -p 28732; echo running; sleep 600", {
+    portMappings: [{ containerPort: 28732 }],
+  });
 } else {
   const layer = new lambda.LayerVersion(stack, "Shared", {
     code: lambda.Code.fromAsset(folderOf({

@@ -86,6 +86,7 @@ impl Tool {
         // The tool takes the place of the shell, so it has the process id that is in the lock.
         let script = r#"[ -z "$STALE_LOCK" ] || echo $$ > "cdk.out/$STALE_LOCK"; exec "$0" "$@""#;
         let mut command = self.home.cdkdctl_at("/bin/sh".as_ref());
+        command.env_remove("CDK_REQUIRE_APPROVAL");
         command.args(["-c", script]).arg(&self.program);
         command.current_dir(&self.folder).envs(self.variables.clone()).env("REVISION", revision.to_string());
         for name in ["AWS_EC2_METADATA_DISABLED", "CDK_DISABLE_CLI_TELEMETRY", "CDK_DISABLE_VERSION_CHECK"] {

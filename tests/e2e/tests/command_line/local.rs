@@ -162,6 +162,9 @@ fn images_and_tasks_run_in_containers_and_leave_none() {
         project.command("local run-task LocalContainers/Endless").stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(endless.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "running");
+    // All of 127.0.0.0/8 is this machine, but only a port that is open on every interface answers at another address.
+    let connects = |address: &str| std::net::TcpStream::connect((address, 28732)).is_ok();
+    assert_eq!((connects("127.0.0.1"), connects("127.0.0.2")), (true, false));
     send("INT", endless.id());
     assert_eq!(endless.wait().unwrap().code(), Some(130));
     let left = Command::new(&docker).args(["ps", "--all", "--quiet"]).output().unwrap();

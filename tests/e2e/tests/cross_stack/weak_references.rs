@@ -42,7 +42,7 @@ fn g13_a_reader_keeps_a_resource_that_has_moved_to_another_stack() {
     world.deploy_with(store("MovedNew", "moved-one"), rename).output();
 
     let planned = world.deploy_with(store("MovedNew", "moved-two"), json!({ "options": { "dryRun": true } }));
-    assert_eq!(world.result(&planned)["shown"][0]["readers"][0]["stack"], "MovedFront");
+    assert!(planned.says("keeps the old `Q` for MovedFront"));
 
     let front =
         json!({ "P": setting(&read("MovedNew", "Url", None)), "Bad": setting(&json!("moved-fails")) });
@@ -78,7 +78,7 @@ fn g13_readers_outside_of_the_run_are_named_and_follow_when_asked() {
     // A read refuses nothing that somebody has asked for.
     let warnings = world.deploy(store("NamedStore", "three")).output()["warnings"].to_string();
     assert!(warnings.contains("NamedFront") && warnings.contains("NamedAbroad"), "{warnings}");
-    assert!(!is_served(&world, "NamedFront"));
+    assert!(is_served(&world, "NamedFront"));
     let warnings = world.destroy("NamedStore").output()["warnings"].to_string();
     assert!(warnings.contains("NamedFront") && warnings.contains("NamedAbroad"), "{warnings}");
 }
@@ -97,7 +97,8 @@ fn g13_a_plan_names_those_that_have_the_value_through_another_stack() {
     let readers = world.result(&planned)["shown"][1]["readers"].clone();
     let effects: Value =
         readers.as_array().unwrap().iter().map(|reader| json!([reader["stack"], reader["effect"]])).collect();
-    assert_eq!(effects, json!([["RelayImporter", "loses"], ["RelayReader", "loses"]]));
+    assert_eq!(effects, json!([["RelayReader", "outdated"]]));
+    assert!(planned.says("keeps the old `Q` for RelayImporter (us-east-1), RelayReader"));
 }
 
 #[test]
@@ -117,18 +118,18 @@ fn g13_a_later_deploy_names_the_reader_behind_another_stack_that_still_has_the_o
     assert!(is_served(&world, "LeftFront"));
 
     let planned = world.deploy_with(store("LeftStore", "two"), json!({ "options": { "dryRun": true } }));
-    let reader = &world.result(&planned)["shown"][0]["readers"][0];
-    assert_eq!(json!([reader["stack"], reader["effect"]]), json!(["LeftFront", "loses"]));
+    assert!(planned.says("keeps the old `Q` for LeftFront"));
 }
 
 #[test]
 fn g13_a_saved_plan_takes_nothing_from_a_reader_that_it_has_not_named() {
     let world = world();
     world.deploy(store("SavedStore", "one"));
-    let planned =
-        world.run("cdkd-plan", &json!({ "assembly": world.upload(&store("SavedStore", "two").into()) }));
+    let assembly = world.upload(&store("SavedStore", "two").into());
+    let planned = world.run("cdkd-plan", &json!({ "assembly": assembly, "allowDataLoss": ["SavedStore.Q"] }));
     world.deploy(reader("LateReader", "SavedStore"));
-    world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] })).refused("PlanOutdated");
+    let deployed = world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] }));
+    assert!(deployed.says("keeps the old `Q` for LateReader"), "{}", deployed.outcome);
     assert!(is_served(&world, "LateReader"));
 }
 
@@ -243,17 +244,11 @@ fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
     world.deploy(app("handed-first"));
     let first = world.held("HandedTop");
     let alone = json!({ "stacks": ["HandedBase"], "options": { "dryRun": true } });
-    assert!(
-        world
-            .deploy_with(app("handed-second"), alone.clone())
-            .says("If they use those resources, deploy them too")
-    );
+    assert!(world.deploy_with(app("handed-second"), alone.clone()).says("keeps the old `Q` for HandedTop"));
     world.fail(cdkd_e2e::PARAMETER, "UPDATE", "HandedTop");
     world.try_deploy(app("handed-second")).refused("ProvisioningFailed");
     assert!(world.held("HandedTop") == first && world.queue_lives(&first));
-    assert!(
-        world.deploy_with(app("handed-second"), alone).says("If they use those resources, deploy them too")
-    );
+    assert!(world.deploy_with(app("handed-second"), alone).says("keeps the old `Q` for HandedTop"));
     world.deploy(app("handed-second"));
     assert!(world.queue_lives(&world.held("HandedTop")) && !world.queue_lives(&first));
     crate::command_line::command::run(world.aws.api(), &["rollback", "HandedTop", "--dry-run"])
@@ -283,4 +278,101 @@ fn a_resource_stays_also_if_an_importer_writes_that_parameter() {
     }
     world.deploy(app("relayed-second", "Renamed"));
     assert!(!world.queue_lives(&first));
+}
+
+#[test]
+fn a_replaced_or_removed_resource_stays_until_its_readers_have_moved() {
+    let world = world();
+    let app = |topic: &str| {
+        let resources = json!({
+            "Q": { "Type": QUEUE, "Properties": { "QueueName": format!("held-{topic}") } },
+            "Other": { "Type": "AWS::SNS::Topic", "Properties": { "TopicName": format!("unread-{topic}") } },
+        });
+        let url = json!({ "Fn::Sub": "${Q}" });
+        Stack::new("HeldData", &json!({ "Resources": resources, "Outputs": { "Url": { "Value": url } } }))
+    };
+    let consent = || json!({ "allowDataLoss": ["HeldData.Q"] });
+    world.deploy([app("one"), reader("HeldWeb", "HeldData"), reader("HeldJobs", "HeldData")]);
+    let first = world.held("HeldWeb");
+
+    let replaced = world.deploy_with(app("two"), consent());
+    assert!(
+        replaced.word() == "deployed" && replaced.says("keeps the old `Q` for HeldJobs (us-east-1), HeldWeb"),
+        "{}",
+        replaced.outcome
+    );
+    assert!(world.queue_lives(&first));
+    assert_eq!(world.record("HeldData").to_string().matches("unread-one").count(), 0);
+    assert_eq!(world.deploy(app("two")).word(), "unchanged");
+
+    world.deploy(reader("HeldWeb", "HeldData"));
+    assert_eq!(world.deploy(app("two")).word(), "unchanged");
+    assert!(world.queue_lives(&first));
+    world.destroy("HeldJobs");
+    world.deploy_with(app("two"), consent()).output();
+    assert!(!world.queue_lives(&first) && is_served(&world, "HeldWeb"));
+
+    // The resource leaves the app together with its output, and a destroy stays free.
+    let without = || Stack::with("HeldData", &json!({ "P": setting(&json!("v")) }));
+    assert_eq!(world.deploy(without()).word(), "deployed");
+    assert_eq!(world.deploy(without()).word(), "unchanged");
+    assert!(is_served(&world, "HeldWeb"));
+    world.destroy("HeldData");
+    assert!(!is_served(&world, "HeldWeb"));
+}
+
+#[test]
+fn a_resource_stays_for_a_reader_behind_another_stack_and_after_its_output_has_switched() {
+    let world = world();
+    world.give_up_data();
+    let value = read("FarStore", "Url", None);
+    let relay = || {
+        Stack::new(
+            "FarRelay",
+            &json!({ "Resources": { "P": setting(&value) }, "Outputs": { "Url": { "Value": value } } }),
+        )
+    };
+    world.deploy([store("FarStore", "one"), relay(), reader("FarFront", "FarRelay")]);
+    world.deploy([store("FarStore", "two"), relay()]);
+    world.deploy(store("FarStore", "two"));
+    assert!(is_served(&world, "FarFront"));
+    world.deploy([store("FarStore", "two"), relay(), reader("FarFront", "FarRelay")]);
+    assert!(is_served(&world, "FarFront") && world.queues("FarStore-one") == 0);
+
+    let switching = |queues: &[&str]| {
+        let resources: serde_json::Map<_, _> =
+            queues.iter().map(|id| ((*id).to_owned(), json!({ "Type": QUEUE }))).collect();
+        Stack::new(
+            "Switching",
+            &json!({ "Resources": resources, "Outputs": { "Url": { "Value": { "Ref": queues[0] } } } }),
+        )
+    };
+    world.deploy([switching(&["Old"]), reader("SwitchedFront", "Switching")]);
+    world.deploy(switching(&["New", "Old"]));
+    world.deploy(switching(&["New"]));
+    assert!(is_served(&world, "SwitchedFront"));
+}
+
+#[test]
+fn a_resource_stays_for_a_stack_that_has_got_its_name_from_a_parameter() {
+    let world = world();
+    world.give_up_data();
+    let app = |queue: &str| {
+        let mut parameter = setting(&json!({ "Ref": "Q" }));
+        parameter["Properties"]["Name"] = json!("/by-name/url");
+        Stack::with(
+            "ByNameData",
+            &json!({ "Q": { "Type": QUEUE, "Properties": { "QueueName": queue } }, "P": parameter }),
+        )
+    };
+    let user = || Stack::with("ByNameWeb", &json!({ "P": setting(&json!("{{resolve:ssm:/by-name/url}}")) }));
+    world.deploy(app("by-name-one"));
+    world.deploy(user());
+
+    assert!(world.deploy(app("by-name-two")).says("for ByNameWeb"));
+    world.deploy(app("by-name-two"));
+    assert!(is_served(&world, "ByNameWeb"));
+    world.deploy(user());
+    world.deploy(app("by-name-two"));
+    assert!(is_served(&world, "ByNameWeb") && world.queues("by-name-one") == 0);
 }

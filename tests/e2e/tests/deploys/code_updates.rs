@@ -153,7 +153,10 @@ fn a_version_with_its_alias_and_a_definition_change_directly_and_are_rolled_back
     let lost = world.rule(FaultRule::on("lambda", "PublishVersion").nth(1).drop_after());
     world.deploy(Stack::with(stack, &resources(2)));
     let calls = world.mutations(mark);
-    assert!(lost.fired() == 1 && !calls.iter().any(|call| call.contains("Resource")), "{calls:#?}");
+    // New code comes with the current value of the secret, which only Cloud Control sends.
+    let through_cloud_control = Vec::from_iter(calls.iter().filter(|call| call.contains("Resource")));
+    assert_eq!(through_cloud_control, [&format!("UpdateResource AWS::Lambda::Function {function}")]);
+    assert_eq!(lost.fired(), 1);
     check_live(2);
     roll_back(&world, stack, resources(3));
     check_live(2);

@@ -412,3 +412,33 @@ fn both_ways_make_equal_routes_and_change_and_delete_those_of_the_other() {
         assert_eq!(listed(&world, stack, "deployments", "description"), ["routes"]);
     }
 }
+
+#[test]
+fn a_revert_closes_the_stage_that_has_published_a_method_which_was_opened_by_hand() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |routes: &[&str]| {
+        let mut resources = apis(routes);
+        resources["adminMethod"]["Properties"]["AuthorizationType"] = json!("AWS_IAM");
+        Stack::with("Opened", &resources)
+    };
+    world.deploy(app(&["admin"]));
+    let rest = world.physical_id("Opened", "Rest");
+    let served =
+        || get(&world, "apigateway", &format!("/restapis/{rest}/stages/prod"))["deploymentId"].clone();
+
+    let resource = world.physical_id("Opened", "adminPath").replace(&format!("{rest}|"), "");
+    let method = format!("/restapis/{rest}/resources/{resource}/methods/GET");
+    let patch =
+        json!({ "patchOperations": [{ "op": "replace", "path": "/authorizationType", "value": "NONE" }] });
+    api.rest_ok("apigateway", Method::PATCH, &method, &[], patch.to_string().as_bytes()).unwrap();
+    world.deploy(app(&["admin", "shop"]));
+    let authorization = || get(&world, "apigateway", &method)["authorizationType"].clone();
+    let with_open_method = served();
+    assert_eq!(authorization(), "NONE");
+
+    crate::command_line::command::run(api, &["drift", "Opened", "--revert", "--yes"]).shows("deployed");
+    assert_eq!(authorization(), "AWS_IAM");
+    assert_ne!(served(), with_open_method);
+    assert_eq!(world.deploy(app(&["admin", "shop"])).word(), "unchanged");
+}

@@ -111,14 +111,11 @@ fn a_silent_handler_is_given_up_and_the_printed_rollback_rolls_back_the_rest() {
         handler.seen().iter().map(|event| event["ResourceProperties"]["Release"].clone()).collect();
     assert_eq!(releases, ["good", "bad", "good"]);
 
+    handler.take();
     run(api, &command_in(&said, "cdkdctl rollback")).shows("SilentApi us-east-1: deployed");
     assert_eq!(live(&world, "Silent"), ["good", "good"]);
 
-    // Late work may have overwritten the rollback, also if no answer says so.
-    handler.take();
-    let good = folder(&world, "silent-good", &release("Silent", &handler, "good"));
-    run(api, &["plan", text(&good)]).shows("~ Seed");
-    world.deploy(release("Silent", &handler, "good"));
+    // Late work may have overwritten the rollback of the cancelled run, also if no answer says so.
     assert_eq!(handler.seen()[0]["OldResourceProperties"]["Release"], "bad");
     assert_eq!(handler.take(), ["Update seeded"]);
     assert_eq!(world.deploy(release("Silent", &handler, "good")).word(), "unchanged");
@@ -262,4 +259,18 @@ fn a_run_that_is_cancelled_in_line_leaves_it() {
     api.delete_object(world.aws.state_bucket(), &lock_key("CancelLine")).unwrap();
     wait_until("the line is empty", || in_line(&world).is_empty());
     assert_eq!(world.deploy(app("before")).word(), "unchanged");
+}
+
+#[test]
+fn a_rollback_sends_a_given_up_update_again() {
+    let world = world();
+    let api = world.aws.api();
+    let handler = crashing_handler(&world, "cancel-again");
+    hang(&world, "Again", &handler);
+    run(api, &["cancel", "AgainData"]).shows("rolled back");
+
+    handler.take();
+    run(api, &["rollback", "AgainData", "--yes"]).shows("AgainData us-east-1: deployed");
+    assert_eq!(handler.seen()[0]["ResourceProperties"]["Release"], "good");
+    assert_eq!(handler.take(), ["Update seeded"]);
 }

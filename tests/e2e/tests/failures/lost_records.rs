@@ -321,3 +321,24 @@ fn notices_name_a_deleted_record_and_the_stacks_of_a_stopped_run() {
     let notice = topic.seen()[4].to_string();
     assert!(notice.contains("ABORTED") && notice.contains("NoticedStopData"), "{notice}");
 }
+
+#[test]
+fn a_stack_does_not_look_new_in_an_emptied_state_bucket() {
+    let world = World::start(Options::default());
+    let api = world.aws.api();
+    let app = |name: &str| Stack::with(name, &json!({ "Q": { "Type": QUEUE } }));
+    world.deploy([app("Wiped"), app("Destroyed")]);
+    world.destroy("Destroyed");
+    for key in api.list_objects(world.aws.state_bucket(), "").unwrap() {
+        api.delete_object(world.aws.state_bucket(), &key).unwrap();
+    }
+
+    world.try_deploy(app("Wiped")).refused("StateRecordLost");
+    assert_eq!(world.queues("Wiped"), 1);
+    assert!(run(api, &["doctor"]).result.contains("cdkdctl state restore Wiped"));
+    world.deploy(app("Destroyed"));
+
+    run(api, &["state", "restore", "Wiped", "--accept", "--yes"]).shows("Wiped");
+    world.deploy(app("Wiped"));
+    assert_eq!(world.queues("Wiped"), 2);
+}

@@ -92,7 +92,12 @@ pub(crate) fn in_python(world: &World, script: &[&str]) -> Command {
             None => command.env_remove(name),
         };
     }
-    command.env("TERM", "xterm").arg("-c").args(script).arg(cdkdctl.get_program());
+    command
+        .env_remove("CDK_REQUIRE_APPROVAL")
+        .env("TERM", "xterm")
+        .arg("-c")
+        .args(script)
+        .arg(cdkdctl.get_program());
     command
 }
 

@@ -15,3 +15,4 @@ mod rules;
 mod shown_plans;
 mod stack_roles;
 mod trust;
+mod users_guards;

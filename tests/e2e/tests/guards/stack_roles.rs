@@ -44,7 +44,9 @@ fn check_that_a_rollback_keeps_the_role(world: &World) {
     world.deploy([queue("RoleLead", "role-lead-one"), user("team-open", json!({}))]);
     let failing = json!({ "P": setting(&json!("role-bad")) });
     world.fail(PARAMETER, "CREATE", "role-bad");
-    world.try_deploy(user("not-allowed", failing.clone())).refused("ProvisioningFailed");
+    world
+        .try_deploy(user("cdk-hnb659fds-cfn-exec-role-${AWS::AccountId}-${AWS::Region}", failing.clone()))
+        .refused("ProvisioningFailed");
     allow(world, "team-open", &["sqs:Get*", "sqs:List*"]);
     says(&follow(world, queue("RoleLead", "role-lead-two")).refused("ProvisioningFailed"), &["team-open"]);
     allow(world, "team-open", &["sqs:*"]);
@@ -105,7 +107,9 @@ fn u9_a_stack_can_do_only_what_its_own_role_may_do() {
     );
     world.check_not_on_record("Builds");
 
-    let run = world.deploy(stack("Other", "chosen", &topic));
-    assert!(run.output()["warnings"][0].as_str().unwrap().contains("`StackRoles`"), "{}", run.outcome);
-    assert_eq!(world.record("Other")["deploy"].get("role"), None);
+    says(
+        &world.try_deploy(stack("Other", "chosen", &topic)).refused("InvalidInput"),
+        &["StackRoles=", "role/team-*,", "role/chosen"],
+    );
+    assert!(api.queue("Other").unwrap().is_none());
 }

@@ -308,7 +308,7 @@ fn an_adoption_can_be_stopped_anywhere() {
 }
 
 #[test]
-fn an_existing_resource_becomes_part_of_a_stack_and_is_not_touched() {
+fn an_existing_resource_becomes_part_of_a_stack_and_survives_a_failed_deploy() {
     let world = world();
     let api = world.aws.api();
     let create = |name: &str| {
@@ -343,17 +343,12 @@ fn an_existing_resource_becomes_part_of_a_stack_and_is_not_touched() {
         "type": "AWS::SQS::Queue", "operation": "CREATE", "match": "AdoptOne-Last", "mode": "event", "error": error,
     }));
     let fine = || app(name, "adopt-one-jobs");
-    adopt_one(fine(), name, "Jobs", &url).refused("ProvisioningFailed");
+    says(&adopt_one(fine(), name, "Jobs", &url).refused("ProvisioningFailed"), &["could not create `Last`"]);
     assert_eq!(timeout(), "40");
     let run = adopt_one(fine(), name, "Job", &url);
     assert!(run.refused("CannotAdopt").to_string().contains("did you mean `Jobs`?"));
     let run = adopt_one(fine(), name, "Jobs", &url);
-    assert_eq!((run.word().as_str(), timeout()), ("deployed", json!("40")), "{}", run.outcome);
-    assert_eq!(
-        adopt_one(fine(), name, "Jobs", &url).word(),
-        "deployed",
-        "the next deploy changes what differs"
-    );
+    assert_eq!((run.word().as_str(), timeout()), ("deployed", json!("50")), "{}", run.outcome);
     assert_eq!((timeout(), world.physical_id(name, "Jobs")), (json!("50"), url.clone()));
     assert_eq!(world.deploy(fine()).word(), "unchanged");
 

@@ -22,11 +22,11 @@ fn an_imported_table_gets_the_stream_that_it_lacks() {
     world
         .deploy_with(Stack::with("Streamless", &json!({ "Orders": table("another-key") })), import.clone())
         .refused("CannotAdopt");
-    let app = || Stack::with("Streamless", &json!({ "Orders": orders }));
-    let imported = world.deploy_with(app(), import);
-    assert!(imported.says("StreamSpecification"), "{}", imported.outcome);
-    world.deploy(app());
-    assert_eq!(api.table("without-a-stream").unwrap().unwrap()["StreamSpecification"]["StreamEnabled"], true);
+    let stream = cdkd_e2e::setting(&json!({ "Fn::GetAtt": ["Orders", "StreamArn"] }));
+    let app = || Stack::with("Streamless", &json!({ "Orders": orders, "P": stream }));
+    world.deploy_with(app(), import).output();
+    assert_eq!(api.table("without-a-stream").unwrap().unwrap()["LatestStreamArn"], world.held("Streamless"));
+    assert_eq!(world.deploy(app()).word(), "unchanged");
 }
 
 #[test]
@@ -62,15 +62,117 @@ fn a_failed_deploy_gives_an_imported_queue_its_own_timeout_back() {
         Stack::with("Patient", &json!({ "Q": queue, "P": last_after("Q", text) }))
     };
     let timeout = || api.queue(url.as_str().unwrap()).unwrap().unwrap()["VisibilityTimeout"].clone();
-    assert_eq!(
-        world.deploy_with(app("imported"), json!({ "adopt": { "Patient": { "Q": url } } })).word(),
-        "deployed"
-    );
-    world.fail(PARAMETER, "UPDATE", "impatient");
-    assert!(world.try_deploy(app("impatient")).says("rolledBack"));
+    let import = || json!({ "adopt": { "Patient": { "Q": url } } });
+    world.fail(PARAMETER, "CREATE", "impatient");
+    assert!(world.deploy_with(app("impatient"), import()).says("rolledBack"));
     assert_eq!(timeout(), "77");
-    world.deploy(app("imported"));
+    world.deploy_with(app("imported"), import()).output();
     assert_eq!(timeout(), "5");
+}
+
+#[test]
+fn an_import_shows_and_makes_its_differences_and_a_rollback_restores_them() {
+    const TYPED: &str = "Zq7-typed-in-the-console";
+    let world = world();
+    let api = world.aws.api();
+    let by_hand = json!({ "Name": "/found", "Type": "String", "Value": TYPED, "Tags": [{ "Key": "owner", "Value": "ops" }] });
+    api.json(Json::Ssm, "PutParameter", &by_hand).unwrap();
+    api.json(Json::Logs, "CreateLogGroup", &json!({ "logGroupName": "/found" })).unwrap();
+    let live = || {
+        let tags = api
+            .json(
+                Json::Ssm,
+                "ListTagsForResource",
+                &json!({ "ResourceType": "Parameter", "ResourceId": "/found" }),
+            )
+            .unwrap();
+        let retention = api.log_group("/found").unwrap().unwrap()["retentionInDays"].clone();
+        json!([
+            api.parameter("/found").unwrap().unwrap()["Value"],
+            retention,
+            tags["TagList"].as_array().unwrap().len()
+        ])
+    };
+
+    let mut resources = json!({ "Q": { "Type": QUEUE } });
+    world.deploy(Stack::with("Found", &resources));
+    resources["P"] = json!({ "Type": PARAMETER, "Properties": { "Name": "/found", "Type": "String", "Value": "of the app", "Tags": { "team": "shop" } } });
+    resources["Logs"] = json!({ "Type": "AWS::Logs::LogGroup", "Properties": { "LogGroupName": "/found", "RetentionInDays": 7 } });
+    let app = folder(&world, "found", &Stack::with("Found", &resources).into());
+    let with_imports = |words: &[&str]| {
+        run(
+            api,
+            &[words, &[text(&app), "--adopt", "Found:P=/found", "--adopt", "Found:Logs=/found"]].concat(),
+        )
+    };
+
+    let plan = with_imports(&["plan"]);
+    assert!(
+        plan.result.contains(r#"Value: (not shown) → "of the app""#)
+            && plan.result.contains("RetentionInDays"),
+        "{}",
+        plan.result
+    );
+    with_imports(&["deploy"]).refuses("may delete its data sooner");
+    assert_eq!(live(), json!([TYPED, null, 1]));
+
+    with_imports(&["deploy", "--allow-data-loss=Found.Logs"]).shows("deployed");
+    assert_eq!(live(), json!(["of the app", 7, 2]));
+    assert_eq!(world.deploy(Stack::with("Found", &resources)).word(), "unchanged");
+    assert_eq!(world.aws.objects_with(TYPED).unwrap(), [""; 0]);
+
+    run(api, &["rollback", "Found", "--yes"]).shows("deployed");
+    assert_eq!(live(), json!([TYPED, null, 1]));
+}
+
+#[test]
+fn the_deploy_after_a_pure_import_is_undone_by_going_back_to_before_the_import() {
+    let world = world();
+    let api = world.aws.api();
+    api.json(Json::Ssm, "PutParameter", &json!({ "Name": "/pure", "Type": "String", "Value": "by hand" }))
+        .unwrap();
+    let live = || api.parameter("/pure").unwrap().unwrap()["Value"].clone();
+    let mut resources = json!({ "Q": { "Type": QUEUE } });
+    world.deploy(Stack::with("Pure", &resources));
+    resources["P"] = json!({ "Type": PARAMETER, "Properties": { "Name": "/pure", "Type": "String", "Value": "of the app" } });
+    world
+        .deploy_with(
+            Stack::with("Pure", &resources),
+            json!({ "importOnly": true, "adopt": { "Pure": { "P": "/pure" } } }),
+        )
+        .output();
+    assert_eq!(live(), "by hand");
+
+    let mut failing = resources.clone();
+    failing["Last"] = last_after("P", "pure-fails");
+    world.fail(PARAMETER, "CREATE", "pure-fails");
+    assert!(world.try_deploy(Stack::with("Pure", &failing)).says("rolledBack"));
+    assert_eq!(live(), "by hand");
+
+    world.deploy(Stack::with("Pure", &resources));
+    assert_eq!(live(), "of the app");
+    let refusal = run(api, &["rollback", "Pure", "--yes"]).refuses("CannotRollBack");
+    run(api, &[&command_in(&refusal, "cdkdctl rollback")[..], &["--yes"]].concat()).shows("deployed");
+    assert_eq!(live(), "by hand");
+}
+
+#[test]
+fn two_runs_at_once_do_not_import_the_same_table() {
+    let world = world();
+    let table = existing_table(&world, "wanted-at-once");
+    let executions = ["AtOnceA", "AtOnceB"].map(|name| {
+        world.start_deploy(
+            Stack::with(name, &json!({ "T": table })),
+            json!({ "adopt": { name: { "T": "wanted-at-once" } } }),
+        )
+    });
+    let codes =
+        executions.map(|execution| world.aws.api().wait(&execution).unwrap().cause_json()["code"].clone());
+    assert!(codes.contains(&json!("CannotAdopt")), "{codes:?}");
+    let owners = ["AtOnceA", "AtOnceB"].map(|name| {
+        world.record_in(name, "us-east-1").is_some_and(|record| record["resources"].get("T").is_some())
+    });
+    assert_ne!(owners, [true, true]);
 }
 
 #[test]
@@ -181,4 +283,20 @@ fn two_stacks_of_a_run_do_not_import_the_same_table() {
         refused.refused("CannotAdopt");
         assert!(refused.says("in the same run"), "{}", refused.outcome);
     }
+}
+
+#[test]
+fn the_deploy_after_a_pure_import_shortens_no_retention_without_consent() {
+    let world = world();
+    let api = world.aws.api();
+    api.json(Json::Logs, "CreateLogGroup", &json!({ "logGroupName": "/forever" })).unwrap();
+    let group = resource("AWS::Logs::LogGroup", &json!({ "LogGroupName": "/forever", "RetentionInDays": 7 }));
+    let app = || Stack::with("Forever", &json!({ "Logs": group }));
+    world
+        .deploy_with(app(), json!({ "importOnly": true, "adopt": { "Forever": { "Logs": "/forever" } } }))
+        .output();
+
+    world.try_deploy(app()).refused("DataLossRefused");
+    world.deploy_with(app(), json!({ "allowDataLoss": ["Forever.Logs"] })).output();
+    assert_eq!(world.deploy(app()).word(), "unchanged");
 }

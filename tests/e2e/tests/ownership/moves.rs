@@ -112,7 +112,11 @@ fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
     ));
     let warnings = world.deploy_with(app(), json!({ "recreate": ["Jobs"] })).output()["warnings"].to_string();
     assert!(warnings.contains("RecreateR (us-east-1)") && !warnings.contains("RecreateC"), "{warnings}");
-    assert!(!world.queue_lives(&url) && world.queues("RecreateP") == 1 && world.held("RecreateC") != arn);
+    assert!(world.queue_lives(&url) && world.held("RecreateC") != arn);
+
+    world.destroy("RecreateR");
+    world.deploy(app());
+    assert!(!world.queue_lives(&url) && world.queues("RecreateP") == 1);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Json, REGION};
 use serde_json::{Value, json};
 
-use crate::command_line::command::{folder, run, text};
+use crate::command_line::command::{Said, folder, run, text};
 
 /// The time limit of functions in seconds.
 const TIME_LIMIT: u32 = 15;
@@ -469,6 +469,7 @@ def handler(event, context):
     is_create = event["RequestType"] == "Create"
     if is_create:
         print("PUT", event["ResponseURL"])
+        print("logging in with", "-".join(["known", "to", "nobody"]))
         print("the table plain-in-a-log has no index")
     answer = {"Status": "FAILED" if is_create else "SUCCESS", "Reason": "see the log", "PhysicalResourceId": "logged"}
     request = urllib.request.Request(event["ResponseURL"], json.dumps(answer).encode(), {"Content-Type": ""}, method="PUT")
@@ -514,10 +515,19 @@ def handler(event, context):
         "{stored:?}"
     );
 
+    let unknown = world.find("known-to-nobody");
+    assert!(said.contains("known-to-nobody"), "{said}");
+    assert!(unknown.iter().all(|place| place.contains("/aws/lambda/Logged")), "{unknown:?}");
+
     let _denied =
         world.rule(FaultRule::on("logs", "FilterLogEvents").answer(400, "AccessDeniedException", "no"));
-    let said = run(api, &["deploy", text(&app)]).refuses("see the log");
-    assert!(said.contains("rolled back") && !said.contains("  | "), "{said}");
+    let mut command = api.cdkdctl().unwrap();
+    command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
+    let said = Said::by_running(command.arg("deploy").arg(&app)).refuses("see the log");
+    assert!(
+        said.contains("rolled back") && said.contains("  | the handler logs to /aws/lambda/Logged"),
+        "{said}"
+    );
 }
 
 #[test]

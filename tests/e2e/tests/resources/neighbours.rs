@@ -275,3 +275,22 @@ fn p35_neither_a_rollback_nor_a_rename_of_a_log_retention_deletes_the_logs() {
     world.destroy("KeptLogs");
     assert_eq!(handler.take(), ["Delete /kept"]);
 }
+
+#[test]
+fn a_revert_fails_until_another_stack_has_configured_the_new_bucket() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let handler = Handler::new(&world, "configures", |event| Some(success(event, "set", &json!({}))));
+    let bucket = resource("AWS::S3::Bucket", &json!({ "BucketName": "configured-from-afar" }));
+    let properties = json!({ "ServiceToken": handler.token, "BucketName": "configured-from-afar" });
+    world.deploy(Stack::with("Afar", &json!({ "Bucket": bucket })));
+    world
+        .deploy(Stack::with("Near", &json!({ "N": resource("Custom::S3BucketNotifications", &properties) })));
+    handler.take();
+
+    api.delete_bucket("configured-from-afar").unwrap();
+    let reverted = run(api, &["drift", "Afar", "--revert", "--yes"]);
+    reverted.refuses("cdkdctl drift Near --region us-east-1 --revert");
+    run(api, &["drift", "Near", "--region", "us-east-1", "--revert", "--yes"]).shows("1 updated");
+    assert_eq!(handler.take(), ["Update set"]);
+}

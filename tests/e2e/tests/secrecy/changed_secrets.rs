@@ -248,3 +248,87 @@ fn a_stale_read_of_an_attribute_store_loses_no_response() {
         assert_eq!(world.held(name), password(round));
     }
 }
+
+#[test]
+fn an_attribute_that_the_app_uses_as_a_secret_is_one() {
+    let world = world();
+    let api = world.aws.api();
+    let data = json!({ "Data": { "Value": "Zq7-drawn-by-a-handler", "Other": "Zq7-used-only-later", "Host": "plain-host" } });
+    let handler = Handler::new(&world, "drawing", move |event| Some(success(event, "drawn", &data)));
+    let secret = |name: &str| {
+        let properties =
+            json!({ "Name": format!("drawn/{name}"), "SecretString": { "Fn::GetAtt": ["Draw", name] } });
+        json!({ "Type": "AWS::SecretsManager::Secret", "Properties": properties })
+    };
+    let value = |name: &str| {
+        api.json(Json::SecretsManager, "GetSecretValue", &json!({ "SecretId": format!("drawn/{name}") }))
+            .unwrap()["SecretString"]
+            .clone()
+    };
+    let mut resources = json!({ "Draw": { "Type": "Custom::Draw", "Properties": { "ServiceToken": handler.token } }, "First": secret("Value") });
+    world.deploy(Stack::with("Drawn", &resources));
+    assert_eq!(value("Value"), "Zq7-drawn-by-a-handler");
+    assert_eq!(world.aws.objects_with("Zq7-drawn").unwrap(), [""; 0]);
+    assert_eq!(world.row("Drawn", "Draw")["attributes"]["Host"], "plain-host");
+
+    // The handler is not asked again, so the deploy moves the value that is on record.
+    resources["Second"] = secret("Other");
+    world.deploy(Stack::with("Drawn", &resources));
+    assert!(!world.record("Drawn").to_string().contains("Zq7-used"));
+    assert_eq!(world.deploy(Stack::with("Drawn", &resources)).word(), "unchanged");
+    assert_eq!(value("Other"), "Zq7-used-only-later");
+}
+
+#[test]
+fn a_rollback_fails_if_a_resource_keeps_a_value_that_the_handler_no_longer_has() {
+    let world = world_of_cloud_control();
+    let calls = std::sync::atomic::AtomicU32::new(0);
+    let handler = Handler::new(&world, "fickle", move |event| {
+        let call = calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        Some(success(event, "fickle", &json!({ "Data": { "Host": format!("host-{call}") } })))
+    });
+    let app = |release: &str| {
+        let mut last = setting(&json!(release));
+        last["DependsOn"] = json!("P");
+        let fickle = json!({ "Type": "Custom::Fickle", "Properties": { "ServiceToken": handler.token, "Release": release } });
+        Stack::with(
+            "Fickle",
+            &json!({ "C": fickle, "P": setting(&json!({ "Fn::GetAtt": ["C", "Host"] })), "Last": last }),
+        )
+    };
+    world.deploy(app("fickle-good"));
+    world.fail(PARAMETER, "UPDATE", "fickle-bad");
+    let failed = world.try_deploy(app("fickle-bad"));
+    assert!(
+        !failed.says("rolledBack") && failed.says("another Host, while `P` still has the earlier one"),
+        "{}",
+        failed.outcome
+    );
+    world.deploy(app("fickle-good"));
+    assert_eq!(world.held("Fickle"), "host-2");
+}
+
+#[test]
+fn an_attribute_that_another_stack_uses_as_a_secret_is_one() {
+    let world = world();
+    let data = json!({ "Data": { "One": "Zq8-imported-afar", "Two": "Zq8-read-afar" } });
+    let handler = Handler::new(&world, "afar", move |event| Some(success(event, "afar", &data)));
+    let attribute = |name: &str| json!({ "Fn::GetAtt": ["Draw", name] });
+    let producer = json!({
+        "Resources": { "Draw": { "Type": "Custom::Draw", "Properties": { "ServiceToken": handler.token } } },
+        "Outputs": { "One": { "Value": attribute("One"), "Export": { "Name": "afar" } }, "Two": { "Value": attribute("Two") } },
+    });
+    let secret = |name: &str, value| json!({ "Type": "AWS::SecretsManager::Secret", "Properties": { "Name": name, "SecretString": value } });
+    let secrets = json!({
+        "One": secret("afar/one", json!({ "Fn::ImportValue": "afar" })),
+        "Two": secret("afar/two", json!({ "Fn::GetStackOutput": { "StackName": "Drawer", "OutputName": "Two" } })),
+    });
+    world.deploy([Stack::new("Drawer", &producer), Stack::with("Keeper", &secrets).after(&["Drawer"])]);
+
+    for (name, value) in [("afar/one", "Zq8-imported-afar"), ("afar/two", "Zq8-read-afar")] {
+        let stored =
+            world.aws.api().json(Json::SecretsManager, "GetSecretValue", &json!({ "SecretId": name }));
+        assert_eq!(stored.unwrap()["SecretString"], value);
+        assert_eq!(world.aws.objects_with(value).unwrap(), [""; 0]);
+    }
+}

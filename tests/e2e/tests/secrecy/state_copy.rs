@@ -72,8 +72,8 @@ fn an_installation_goes_on_from_the_copy_of_its_state() {
     api.empty_bucket(&lost).unwrap();
     api.delete_bucket(&lost).unwrap();
     for refusal in [
-        run(&api, &["status"]).refuses("a second time"),
-        run(&api, &["rollback", "CopyP", "--yes"]).refuses("a second time"),
+        run(&api, &["status"]).refuses("refuses to deploy each"),
+        run(&api, &["rollback", "CopyP", "--yes"]).refuses("refuses to deploy each"),
     ] {
         assert!(
             refusal.contains(

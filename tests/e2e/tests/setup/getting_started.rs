@@ -38,6 +38,7 @@ impl<'w> Shell<'w> {
         }
         let path = node::path_after(&[&self.programs]).unwrap();
         let mut shell = self.world.aws.api().cdkdctl_at(Path::new("/bin/sh"));
+        shell.env_remove("CDK_REQUIRE_APPROVAL");
         shell.args(["-c", &format!("{line} 2>&1")]).current_dir(&self.folder).env("PATH", path);
         shell.env("CDK_HOME", self.programs.join("home")).env("CDK_NOTICES", "false");
         for variable in

@@ -120,6 +120,7 @@ pub(crate) fn cdkdctl_as(world: &World, role: &str) -> Command {
     let arn = format!("arn:aws:iam::{}:role/{role}", api.account());
 
     let mut command = api.cdkdctl().unwrap();
+    command.env_remove("CDK_REQUIRE_APPROVAL");
     command.args(["--role-arn", &arn]);
     command
 }

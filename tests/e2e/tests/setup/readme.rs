@@ -23,6 +23,7 @@ fn the_command_line_of_aws_deploys_an_app() {
     let path = format!("{}:{}", workspace::python_tool("").display(), env::var("PATH").unwrap());
 
     let mut shell = api.cdkdctl_at(Path::new("/bin/sh"));
+    shell.env_remove("CDK_REQUIRE_APPROVAL");
     shell.args(["-ec", &script]).current_dir(&folder).env("PATH", path);
     shell.env("AWS_DEFAULT_REGION", api.region()).env("AWS_EC2_METADATA_DISABLED", "true");
     let output = shell.output().unwrap();

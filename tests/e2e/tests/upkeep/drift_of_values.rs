@@ -245,3 +245,48 @@ fn patched_code_raised_memory_and_a_disabled_consumer_are_drift_at_the_first_che
     let [entry] = report["notCompared"].as_array().unwrap().as_slice() else { panic!("{report}") };
     assert_eq!([&entry["stack"], &entry["resource"], &entry["property"]], [name, "Other", "Code"]);
 }
+
+#[test]
+fn new_code_gets_the_current_value_of_a_secret() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |version: u32| {
+        let mut handler = function(&json!({ "ZipFile": format!("{CODE} # {version}") }));
+        handler["Properties"]["Environment"] =
+            json!({ "Variables": { "KEY": "{{resolve:secretsmanager:NewCode}}" } });
+        Stack::with("NewCode", &json!({ "Role": role(), "Handler": handler }))
+    };
+    api.json(
+        Json::SecretsManager,
+        "CreateSecret",
+        &json!({ "Name": "NewCode", "SecretString": "Hk3v-before" }),
+    )
+    .unwrap();
+    world.deploy(app(1));
+    api.json(
+        Json::SecretsManager,
+        "PutSecretValue",
+        &json!({ "SecretId": "NewCode", "SecretString": "Hk3v-after" }),
+    )
+    .unwrap();
+    world.deploy(app(2));
+    assert_eq!(api.invoke(&world.physical_id("NewCode", "Handler"), &json!({})).unwrap(), "Hk3v-after");
+}
+
+#[test]
+fn a_release_leaves_a_paused_consumer_paused() {
+    let world = world();
+    let api = world.aws.api();
+    let consumer =
+        json!({ "FunctionName": { "Ref": "Handler" }, "EventSourceArn": { "Fn::GetAtt": ["Jobs", "Arn"] } });
+    let resources = json!({
+        "Role": role(), "Handler": function(&json!({ "ZipFile": CODE })), "Jobs": { "Type": "AWS::SQS::Queue" },
+        "Consumer": { "Type": "AWS::Lambda::EventSourceMapping", "Properties": consumer },
+    });
+    world.deploy(Stack::with("Paused", &resources));
+    let consumer = format!("event-source-mappings/{}", world.physical_id("Paused", "Consumer"));
+    ask_lambda(api, Method::PUT, &consumer, &json!({ "Enabled": false }));
+
+    run(api, &["release", "Paused", "--yes"]).shows("Consumer.Enabled");
+    assert_eq!(ask_lambda(api, Method::GET, &consumer, &Value::Null)["State"], "Disabled");
+}
