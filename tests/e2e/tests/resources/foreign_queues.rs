@@ -37,9 +37,9 @@ fn an_existing_policy_is_overwritten_only_after_its_import() {
     world
         .deploy_with(app("Importer"), json!({ "adopt": { "Importer": { "Policy": "another" } } }))
         .refused("CannotAdopt");
-    assert!(import("Importer").says("a rollback does not restore"));
     assert!(has_statement(&world, &url, "ByHand"));
-    world.deploy(app("Importer"));
+    assert_eq!(import("Importer").word(), "deployed");
+    assert!(has_statement(&world, &url, "Importer"));
     assert_eq!(world.deploy(app("Importer")).word(), "unchanged");
     import("Latecomer").refused("CannotAdopt");
     assert!(has_statement(&world, &url, "Importer"));

@@ -65,7 +65,7 @@ fn a_function_gets_its_dead_letter_queue_back_after_the_permission_for_it() {
 }
 
 #[test]
-fn the_result_names_the_users_of_attributes_that_a_handler_changes_in_the_rollback() {
+fn a_rollback_fails_and_names_the_users_of_attributes_that_its_handler_changes() {
     let world = world();
     let handler = Handler::new(&world, "draws-anew", |event| {
         Some(success(event, "one", &json!({ "Data": { "Drawn": event["RequestId"] } })))
@@ -79,8 +79,12 @@ fn the_result_names_the_users_of_attributes_that_a_handler_changes_in_the_rollba
     world.deploy(Stack::with("Drawn", &app(1)));
     let before = world.held("Drawn");
 
-    let warnings = world.result(&roll_back(&world, "Drawn", app(2)))["warnings"].to_string();
-    assert!(warnings.contains("different values for Drawn") && warnings.contains("`P`"), "{warnings}");
+    let mut failing = app(2);
+    failing["Last"] = crate::resources::neighbours::last_after("P", "drawn-fails");
+    world.fail(cdkd_e2e::PARAMETER, "CREATE", "drawn-fails");
+    let failed = world.try_deploy(Stack::with("Drawn", &failing));
+    assert_eq!(failed.outcomes(), ["Drawn failed"]);
+    assert!(failed.says("another Drawn, while `P` still has the earlier one"));
     assert_eq!(world.held("Drawn"), before);
 }
 
