@@ -154,12 +154,12 @@ impl AttributeStore {
         self.keep_parts(text, PART_LABEL, delimiters, is_visible)
     }
 
-    /// Like [`Self::conceal_parts`], for a text that no template splits.
+    /// Like `conceal_parts`, for a text that no template splits.
     pub fn conceal_text(&mut self, text: &str) -> String {
         self.conceal_parts(text, &BTreeSet::new(), &|_| false)
     }
 
-    /// Like [`Self::conceal_parts`], for an attribute whose name says that it is a credential, such as `ApiToken`. Only
+    /// Like `conceal_parts`, for an attribute whose name says that it is a credential, such as `ApiToken`. Only
     /// a part that cannot be a credential stays visible, such as a URL or `true`.
     pub(crate) fn conceal_credential(&mut self, text: &str, delimiters: &BTreeSet<String>) -> String {
         self.keep_parts(text, CREDENTIAL_LABEL, delimiters, &cannot_be_credential)

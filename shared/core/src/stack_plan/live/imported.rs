@@ -1,5 +1,5 @@
 //! Finds the properties that a deploy has to set when it imports an existing resource, and what they were before. Start
-//! at [`FoundValues`].
+//! at `FoundValues`.
 //!
 //! An imported resource was not created from the template, so any property may differ from it. Here `wanted` are the
 //! properties of the template, and `found` are those that AWS has returned. The plan shows the differences, and
