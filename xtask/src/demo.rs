@@ -98,13 +98,13 @@ impl Demo {
             "\n3. Plan a change, and deploy it: an update, a removal, and a queue that is replaced only if it is named"
         );
         self.refuse(&["plan", CHANGED_APP, STACK], "DataLossRefused")?;
-        self.command(&["deploy", CHANGED_APP, STACK, "--allow-data-loss", "WebApp/Audit"])?;
+        self.command(&["deploy", CHANGED_APP, STACK, "--allow-data-loss", "WebApp/Audit", "--yes"])?;
         let second = self.things()?;
         self.check_change(&first, &second)?;
 
         println!("\n4. Deploy a value that SQS refuses: the stack is rolled back");
         let before = self.aws.record(STACK)?.unwrap_or_default()["resources"].clone();
-        self.refuse(&["deploy", &broken_app()?, STACK], "ProvisioningFailed")?;
+        self.refuse(&["deploy", &broken_app()?, STACK, "--yes"], "ProvisioningFailed")?;
         let after = self.aws.record(STACK)?.unwrap_or_default()["resources"].clone();
         self.check("the stack is as it was before", after == before);
 
