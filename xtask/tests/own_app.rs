@@ -119,7 +119,7 @@ fn your_app_deploys_as_it_is_with_stages_in_two_accounts_and_its_lookups() {
     let shell = Shell::new("stages");
     shell.run("cp -R xtask/tests/stages app");
     shell.run("npm install --prefix app");
-    shell.run("cargo xtask local cdkdctl deploy app 'Dev/*' 'Prod/*'");
+    shell.run("cargo xtask local cdkdctl deploy app 'Dev/*' 'Prod/*' --yes");
 
     let dev = shell.invoke("api");
     assert_eq!([&dev[0], &dev[1]], ["Dev", "arn:aws:lambda:eu-west-1:111122223333:function:api"]);

@@ -67,6 +67,8 @@ fn e43_an_output_that_cloudformation_reads_stays_current_in_a_proxy_stack() {
 
     let scan = api.invoke("cdkd-strong-ref-scan", &json!({ "stack": "ReadNet", "region": REGION })).unwrap();
     assert!(scan["warnings"].to_string().contains("may read these outputs"), "{scan}");
+    // The queue would stay for this reader, so that no other would lose it.
+    world.run("cdkd-destroy", &json!({ "stacks": ["ReadNear"] })).output();
     let dry_run = json!({ "options": { "dryRun": true } });
     let replacing = world.deploy_with(Stack::new("ReadNet", &template("read-two", &all)), dry_run);
     let destroying = world.run("cdkd-destroy", &json!({ "stacks": ["ReadNet"], "dryRun": true }));
