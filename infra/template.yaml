@@ -1720,6 +1720,12 @@ Resources:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-journal/${StatePrefix}/*
                     - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              - Sid: RetainedResources
+                Effect: Allow
+                Action: s3:PutObject
+                Resource: !Sub
+                  - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-retained/${StatePrefix}/*
+                  - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               # A destroy uses the role that the revision of its stack names.
               - Sid: Revisions
                 Effect: Allow
@@ -2800,7 +2806,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: cdkd-secrets-in-plain-text
-      AlarmDescription: cdkd-scrub found secrets in plain text; its report says which of them to rotate
+      AlarmDescription: cdkd-scrub found secrets in plain text; cdkdctl doctor names those that are not rotated yet
       Namespace: cdkd
       MetricName: SecretsInPlainText
       Statistic: Maximum

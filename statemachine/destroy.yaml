@@ -9,13 +9,13 @@ steps:
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input, started: $started}
   Assign: {run: $response.run, stacks: $lockedStacksOfLevels, phase: destroy, summaries: [],
     error: null, causeLimit: $causeLimitFor($response.stacks), capacity: $capacityOfAccount}
-  Output: {wait: $response.wait, recover: $response.recover}
+  Output: {wait: $response.wait, recover: $response.recover, answer: "$exists($response.answer) ? $response.answer : null"}
   # `Abort all` needs a run and its stacks, and there are none yet.
   on error: {Assign: {stacks: [],
     run: {execution: $execution.Id, name: $execution.Name, operation: destroy, dryRun: false}}}
 - Are the stacks locked?:
   like: Are the stacks locked?
-  choose: {$run.dryRun: Plan destroy}    # a dry run neither waits nor recovers
+  choose: {$run.dryRun: Plan destroy, $input.answer != null: Destroyed}    # a dry run neither waits nor recovers
 # By the name of this state, `cdkdctl` knows that an installation has the dry run.
 - Plan destroy: "Dry run: says what a destroy would delete, retain and be refused for. No lock, nothing recorded"
   call: resolve

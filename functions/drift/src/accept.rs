@@ -1,6 +1,6 @@
 //! Accepts drift: writes into a stack's state record what somebody has changed in AWS by hand. A deploy compares the
 //! template only with the record, so this is what makes the next deploy revert the changes. `check` calls it if the
-//! input asks for that.
+//! input asks for that. In a [`PreparedRevert`], the marks hold for one redeploy only.
 //!
 //! cdkd deploys some resources as several *parts*, such as an IAM policy as one part per role. Each part is read by
 //! itself, but all parts share one address and one resource state in the record.
@@ -26,7 +26,7 @@ use cdkd_core::stack_plan::changes::snapshots::{
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::owners::accept_items;
 use cdkd_core::stack_plan::live::resource::Resource;
-use cdkd_core::state::{Change, Deploy, FormerName, Record, ResourceState};
+use cdkd_core::state::{Change, Deploy, FormerName, PreparedRevert, Record, ResourceState};
 use cdkd_core::{Result, schema};
 
 use crate::check::{Checker, observation_from_model, split_resources};
@@ -79,7 +79,15 @@ async fn mark_other_stacks(checker: &Checker<'_>, deleted: &[ResourceState]) -> 
 /// resources that have left the record.
 async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<Vec<ResourceState>> {
     let mut records = session.read_records().await?;
-    let resources = split_resources(&records.record, checker.account(), &checker.key.region).readable;
+    if let Some(changes) = records.record.withdraw_revert() {
+        session.change(&mut records, changes).await?;
+        records.save().await?;
+    }
+    let scope = checker.scope(&records.record, records.all_stored()).await?;
+    if checker.prepares_revert {
+        scope.check_revert(checker.key, &records.record)?;
+    }
+    let resources = split_resources(&records.record, &scope, checker.account(), &checker.key.region).readable;
     let (mut observations, _etag) = checker.read_observations().await?;
     let other_stacks = OtherStacks::new(checker.invocation);
     let reading = StackReading::begin(checker, &records.record, &observations).await;
@@ -91,6 +99,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<Vec<R
     let mut live_models = Vec::new();
     for (resource, outcome) in resources.iter().zip(outcomes) {
         match outcome {
+            _ if !scope.contains(&resource.address) => {}
             ReadOutcome::Deleted => new_states.accept_deletion(resource),
             ReadOutcome::Exists(findings) => {
                 new_states.accept_changes(resource, &findings);
@@ -111,17 +120,30 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<Vec<R
     let former_names = new_states.names_of_deleted();
     let deleted = new_states.deleted().map(|(_, state)| state.clone()).collect();
     let changes = new_states.into_changes();
-    if !changes.is_empty() {
-        session.change(&mut records, changes).await?;
-        if let Some(mut deploy) = records.record.deploy() {
-            for (address, name) in &former_names {
-                deploy.set_former_name(address, name);
-            }
+    if let Some(mut deploy) = records.record.deploy()
+        && (checker.prepares_revert || !changes.is_empty())
+    {
+        for (address, name) in &former_names {
+            deploy.set_former_name(address, name);
+        }
+        if checker.prepares_revert {
+            // This is saved first, so that no mark can be on record without what withdraws it.
+            deploy.revert = Some(PreparedRevert::new(&checker.run.name, &records.record, &changes));
+            records.record.set_deploy(&deploy);
+            records.save().await?;
+        } else {
             records.record.set_deploy(&Deploy { has_accepted_changes: true, ..deploy });
         }
+    }
+    if !changes.is_empty() {
+        session.change(&mut records, changes).await?;
         records.save().await?;
     }
 
+    // What a revert leaves has to stay in the report, so it keeps the earlier observations.
+    if checker.prepares_revert {
+        return Ok(deleted);
+    }
     let object_key = observations::object_key(&checker.invocation.settings.prefix, checker.key);
     let bucket = &checker.invocation.state;
     bucket.change_derived(&object_key, async |_| Ok(Some(observations.to_bytes()))).await?;

@@ -16,9 +16,11 @@ use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::{LOCK_TIMEOUT, Session};
 use cdkd_aws::{Invocation, settings, system};
+use cdkd_core::address::StackPath;
 use cdkd_core::drift::not_compared::NotCompared;
 use cdkd_core::drift::observations::{self, DriftBaseline};
 use cdkd_core::drift::report::CheckedStack;
+use cdkd_core::drift::scope::Scope;
 use cdkd_core::drift::secrets::hide_marked_properties;
 use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
@@ -41,7 +43,7 @@ const MIN_TIME_FOR_STACK: Duration = Duration::from_secs(15);
 pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
     let documents = invocation.runs.documents(&batch.run);
     let part_name = batch.batch.to_string();
-    let Batch { execution, accept: accepts_drift, reads_per_second, stacks } =
+    let Batch { execution, accept: accepts_drift, prepares_revert, resources, reads_per_second, stacks } =
         documents.read_part(&part_name, &batch.digest).await?;
     // An earlier invocation that ran out of time has stored the results of the first stacks.
     let earlier_result = documents.read_own_part::<BatchResult>(&part_name).await?;
@@ -60,8 +62,15 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
             break;
         }
 
-        let checker =
-            Checker { invocation, run: &batch.run, key, rates: &rates, secret_values: &secret_values };
+        let checker = Checker {
+            invocation,
+            run: &batch.run,
+            key,
+            resource_names: resources.get(key.stack.as_str()).map(Vec::as_slice),
+            prepares_revert,
+            rates: &rates,
+            secret_values: &secret_values,
+        };
         let started_at = system::now();
         // To accept drift, wait for a stack that another run is changing. A mere check reports it as busy.
         let longest_wait = if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
@@ -92,6 +101,9 @@ pub(crate) struct Checker<'c> {
     pub invocation: &'c Invocation,
     pub run: &'c Run,
     pub key: &'c RecordKey,
+    /// The only resources to check, if the input names any.
+    resource_names: Option<&'c [String]>,
+    pub prepares_revert: bool,
     pub rates: &'c CallRates,
     /// The current and earlier values of secrets, which the stacks of a batch share.
     pub secret_values: &'c SecretValues,
@@ -100,6 +112,18 @@ pub(crate) struct Checker<'c> {
 impl Checker<'_> {
     pub fn account(&self) -> &Account {
         &self.invocation.settings.account
+    }
+
+    /// Finds the named resources in `record`. The stored records say where the construct paths are.
+    pub async fn scope<'r>(
+        &self,
+        record: &Record,
+        stored: impl IntoIterator<Item = (&'r StackPath, &'r Record)>,
+    ) -> Result<Scope> {
+        let Some(names) = self.resource_names else { return Ok(Scope::default()) };
+        let revisions = self.invocation.state.revisions(self.key);
+        let paths = revisions.construct_paths(&revisions.source(stored)).await;
+        Scope::find(self.key, names, record, &paths)
     }
 
     /// Compares the stack, and tries again for up to `longest_wait` while another run is changing it. `margin` is the time
@@ -141,10 +165,11 @@ impl Checker<'_> {
         if stack.busy {
             stack.error = Some((&locked_error(self.key)).into());
         }
-        if !stack.changed.is_empty() {
+        // The redeploy needs a prepared revert in each of its stacks, even if the drift has gone meanwhile.
+        if stack.error.is_none() && (self.prepares_revert || !stack.changed.is_empty()) {
             match accept(self).await {
                 Ok(configured_by) => {
-                    stack.accepted = true;
+                    stack.accepted = !self.prepares_revert;
                     stack.configured_by = configured_by;
                 }
                 Err(error) => stack.error = Some((&error).into()),
@@ -169,9 +194,13 @@ impl Checker<'_> {
             .await?;
 
         // The stack may have been destroyed since it was listed.
-        let Some(record) = tree.merged() else { return Ok(checked) };
+        let Some(stored_record) = tree.merged() else { return Ok(checked) };
+        // The marks of a revert that has not been carried out hide nothing.
+        let mut record = stored_record.clone();
+        record.withdraw_revert();
+        let scope = self.scope(&record, tree.all()).await?;
         let SplitResources { readable: resources, not_compared } =
-            split_resources(&record, self.account(), &self.key.region);
+            split_resources(&record, &scope, self.account(), &self.key.region);
         checked.not_compared = not_compared;
         checked.accepted_earlier = record.deploy().is_some_and(|deploy| deploy.has_accepted_changes);
         let (observations, etag) = self.read_observations().await?;
@@ -184,6 +213,9 @@ impl Checker<'_> {
         new_observations.hide(&reading.secrets);
 
         for (resource, outcome) in resources.iter().zip(outcomes) {
+            if !scope.contains(&resource.address) {
+                continue;
+            }
             match outcome {
                 ReadOutcome::Deleted => checked.changed.push(deleted(resource)),
                 ReadOutcome::Exists(findings) => {
@@ -216,7 +248,7 @@ impl Checker<'_> {
             return Ok(checked);
         }
 
-        if self.has_run_interfered(earlier_lock.as_ref(), &record).await? {
+        if self.has_run_interfered(earlier_lock.as_ref(), &stored_record).await? {
             return Ok(CheckedStack { busy: true, ..CheckedStack::new(self.key.clone()) });
         }
 
@@ -271,8 +303,14 @@ pub(crate) struct SplitResources {
     pub not_compared: Vec<NotCompared>,
 }
 
-/// Splits the resources of a record into those that can be read from AWS and those that cannot be compared.
-pub(crate) fn split_resources(record: &Record, account: &Account, region: &Region) -> SplitResources {
+/// Splits the resources of a record into those that can be read from AWS and those that cannot be compared. Those
+/// outside of the `scope` are read too, because a version is compared with its function.
+pub(crate) fn split_resources(
+    record: &Record,
+    scope: &Scope,
+    account: &Account,
+    region: &Region,
+) -> SplitResources {
     let mut readable = Vec::new();
     let mut not_compared = Vec::new();
     let deploy = record.deploy().unwrap_or_default();
@@ -291,14 +329,14 @@ pub(crate) fn split_resources(record: &Record, account: &Account, region: &Regio
                 part.identifier = provider::with_account_and_region(&part.identifier, account, region);
                 part.with_defaults()
             })),
-            Err(NotRead::NestedStack) => {}
-            Err(NotRead::NotComparable { reason }) => {
+            Err(NotRead::NotComparable { reason }) if scope.contains(logical_id) => {
                 not_compared.push(NotCompared::new(
                     logical_id.to_string(),
                     state.type_name().to_owned(),
                     reason,
                 ));
             }
+            Err(_) => {}
         }
     }
     SplitResources { readable, not_compared }

@@ -37,7 +37,12 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     invocation.runs.write_json(&json_key, &report.document(&run.execution)).await?;
     invocation.runs.write_text(&text_key, report.text()).await?;
     Ok(match report.respond(plan.fail, &json_key, &text_key) {
-        Ok(response) => json!({ "answer": response }),
+        Ok(mut response) => {
+            if plan.prepares_revert {
+                response["revertId"] = json!(run.name);
+            }
+            json!({ "answer": response })
+        }
         Err(error) => json!({ "error": error.code().name(), "cause": error.cause().to_string() }),
     })
 }

@@ -13,7 +13,8 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::{Run, RunOperation};
 
 pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Result<Listed> {
-    let DriftInput { selection, accept, fail } = DriftInput::parse(&payload.input)?;
+    let DriftInput { selection, resources, accept, prepares_revert, fail } =
+        DriftInput::parse(&payload.input)?;
     let run = Run::new(payload.execution, payload.name, RunOperation::Drift);
     let catalog = invocation.catalog.list().await?;
     // The resources of nested stacks are checked with those of their parents.
@@ -29,13 +30,16 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         let document = Batch {
             execution: run.execution.clone(),
             accept,
+            prepares_revert,
+            resources: resources.clone(),
             reads_per_second: batch.reads_per_second,
             stacks: batch.stacks,
         };
         let digest = documents.write_part(&number.to_string(), &document).await?;
         references.push(BatchRef { run: run.clone(), batch: number, digest });
     }
-    let plan = CheckPlan { execution: run.execution.clone(), fail, batches: references.len() };
+    let plan =
+        CheckPlan { execution: run.execution.clone(), fail, prepares_revert, batches: references.len() };
     Ok(Listed { run: documents.write(&plan).await?, batches: references })
 }
 

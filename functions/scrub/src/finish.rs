@@ -14,7 +14,7 @@ use cdkd_core::scrub::steps::{Batch, BatchResult, SearchPlan};
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
-use crate::uploads;
+use crate::{leaks, uploads};
 
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.
 pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> {
@@ -44,7 +44,9 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
 
     // The results have fields that only the scrub itself needs. They are cleared for the report.
     examined.iter_mut().for_each(Examined::drop_internal_fields);
-    let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
+    let mut report =
+        Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings, ..Report::default() };
+    leaks::follow_up(invocation, run, &mut report).await?;
     log_metrics(&report);
 
     let json_key = run.document_key("scrub/report.json");

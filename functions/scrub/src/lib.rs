@@ -14,6 +14,7 @@ mod documents;
 mod examine;
 mod finish;
 mod knowledge;
+mod leaks;
 mod list;
 mod matches;
 mod remove;

@@ -25,10 +25,12 @@ mod functions;
 mod handler_logs;
 mod history;
 mod installation;
+mod leaks;
 mod line;
 mod package;
 mod release;
 mod resources;
+mod retained;
 mod runs;
 mod search;
 mod secrets;
@@ -50,11 +52,12 @@ pub use error::{Error, Result};
 pub use expired::ExpiredStack;
 pub use function_logs::FunctionLogs;
 pub use functions::Consumer;
-pub use history::{EntryStatus, FormerDeploy, HistoryItem, LiveDeploys};
+pub use history::{EntryStatus, HistoryItem, HistoryReader, LiveDeploys, LogItem};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
 pub use release::{InCloudFormation, Twin, refuse_release};
 pub use resources::DeployedResource;
+pub use retained::LeftBehind;
 pub use runs::{Execution, Machine, Outcome};
 pub use session::profile::{
     config, config_of_profile, profile_warnings, quoted_profile_settings, sign_in_may_prompt,

@@ -132,6 +132,25 @@ impl NextCommand {
         Self::drift(stacks).with_switch("--revert")
     }
 
+    /// Reverts the drift of single resources, and names their region if they have only one.
+    pub fn revert_drift_of<'r>(resources: impl IntoIterator<Item = (&'r RecordKey, &'r str)>) -> Self {
+        let mut command = Self::new("drift");
+        let mut regions = BTreeSet::new();
+        for (key, address) in resources {
+            command.arguments.push(format!("{}.{address}", key.stack));
+            regions.insert(&key.region);
+        }
+        if regions.len() == 1 {
+            command.region = regions.pop_first().map(ToString::to_string);
+        }
+        command.with_switch("--revert")
+    }
+
+    /// Lists the resources that stacks have left in AWS.
+    pub fn retained_resources() -> Self {
+        Self::new("resources")
+    }
+
     pub fn explain(code: &str) -> Self {
         Self::new("explain").with_arguments([code])
     }

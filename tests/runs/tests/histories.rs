@@ -48,7 +48,10 @@ const HARMLESS: [(&str, &[&str]); 7] = [
     ),
     ("it only leaves changes out of the template of an ordinary deploy", &["deploy importOnly"]),
     ("a change set refuses the adoption if they are not those that were deployed", &["deploy texts"]),
-    ("it only selects among regions", &["drift region", "scrub region", "rebuild-index region"]),
+    (
+        "it only selects among regions or resources",
+        &["drift region", "drift resources", "scrub region", "rebuild-index region"],
+    ),
 ];
 
 #[test]

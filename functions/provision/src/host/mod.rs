@@ -18,6 +18,7 @@ use cdkd_core::address::ResourceAddress;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
+use cdkd_core::name::PhysicalId;
 use cdkd_core::name::{RecordKey, ResourceType};
 use cdkd_core::protocol::call::{End, Request};
 use cdkd_core::protocol::journal::Entry;
@@ -25,7 +26,9 @@ use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::provider::{Address, Intent, Provider, ProviderKind};
 use cdkd_core::references::exports::Published;
 use cdkd_core::repair::exposed_credentials::uses_of_exposed;
+use cdkd_core::revision::retained::{RetainedNote, RetainedResource};
 use cdkd_core::run::adoption::survey::ProbedResource;
+use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::secrets::attribute_store;
 use cdkd_core::secrets::attribute_store::KeptResponse;
@@ -40,6 +43,7 @@ use cdkd_core::value::Node;
 use cdkd_core::value::Text;
 use cdkd_core::{Error, Result};
 use serde_json::{Map, Value};
+use tokio::sync::OnceCell;
 
 use self::other_stacks::read_with_nested_stacks;
 use crate::alarm_monitoring::Watch;
@@ -68,6 +72,10 @@ pub(crate) struct AwsHost<'s> {
     macros: ConfirmedMacros,
     /// The values that this stack has passed to later stacks for their early creates.
     offered_values: OfferedValues,
+    /// Whether the run releases the stack to CloudFormation, so that nothing is left behind.
+    hands_over: bool,
+    /// The construct paths that the resources had before the run.
+    earlier_paths: OnceCell<BTreeMap<ResourceAddress, String>>,
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
     single_resource_stack: StackProvider<'s>,
@@ -93,6 +101,8 @@ impl<'s> AwsHost<'s> {
             alarm_watch: Watch::new(context.session, alarms_to_watch(config)),
             macros: ConfirmedMacros::default(),
             offered_values: OfferedValues::default(),
+            hands_over: config.destroy().is_ok_and(|task| task.hand_over),
+            earlier_paths: OnceCell::new(),
             service: ServiceProvider(context),
             cloud_control: CloudControlProvider(context),
             single_resource_stack: StackProvider::new(context),
@@ -112,6 +122,10 @@ fn alarms_to_watch(config: &RunConfig) -> Option<RollbackTriggers> {
     // may still watch the alarms of its followers. Triggers without any alarm switch the polling on, and `Watch` takes
     // the actual alarms from `prepared.json`.
     task.watches_followers().then(RollbackTriggers::default)
+}
+
+fn address_of(state: &ResourceState) -> Address<'_> {
+    Address { type_name: state.type_name(), identifier: state.id(), state: Some(state), call: None }
 }
 
 impl Host for AwsHost<'_> {
@@ -212,12 +226,7 @@ impl Host for AwsHost<'_> {
         attributes: &'a Node,
     ) -> Pending<'a, Result<Option<Map<String, Value>>>> {
         Box::pin(async move {
-            let address = Address {
-                type_name: state.type_name(),
-                identifier: state.id(),
-                state: Some(state),
-                call: None,
-            };
+            let address = address_of(state);
 
             let store_name = self.context.attribute_store_name(address);
             // The engine calls this to repair a record in which a custom resource has credentials in plain text. A
@@ -266,12 +275,7 @@ impl Host for AwsHost<'_> {
         texts: &'a [String],
     ) -> Pending<'a, Result<(String, Vec<String>)>> {
         Box::pin(async move {
-            let address = Address {
-                type_name: state.type_name(),
-                identifier: state.id(),
-                state: Some(state),
-                call: None,
-            };
+            let address = address_of(state);
             let store = self.context.attribute_store_name(address);
             let references = self.context.secrets.reader.keep_texts(&store, texts).await?;
             Ok((store, references))
@@ -352,6 +356,34 @@ impl Host for AwsHost<'_> {
             let entries = invocation.state.revisions(key).read_entries().await?;
             let retained = entries.iter().flat_map(|(entry_key, entry)| entry.retained(entry_key.occasion));
             Ok(retained.map(|retained| retained.state.clone()).collect())
+        })
+    }
+
+    fn note_retained<'a>(
+        &'a self,
+        mut resource: RetainedResource,
+        identifier: &'a PhysicalId,
+    ) -> Pending<'a, Result<()>> {
+        let Session { invocation, key, run, .. } = self.context.session;
+        let read_paths = async || {
+            let begun = invocation.runs.documents(run).read_own_for_stack::<Begun>(key).await.ok().flatten();
+            let revision = begun.and_then(|begun| begun.revision);
+            invocation.state.revisions(key).earlier_paths(revision.as_ref()).await
+        };
+        Box::pin(async move {
+            if self.hands_over {
+                return Ok(());
+            }
+            resource.path =
+                self.earlier_paths.get_or_init(read_paths).await.get(&resource.logical_id).cloned();
+            let note = RetainedNote {
+                key: key.clone(),
+                resource,
+                identifier: identifier.to_owned(),
+                run: run.name.clone(),
+                at: system::now(),
+            };
+            invocation.state.note_retained(&note).await
         })
     }
 

@@ -8,6 +8,7 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::destroy_outlook::DestroyOutlook;
 use cdkd_core::run::documents::first_items;
 use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::documents::result::StackResponse;
 use cdkd_core::run::documents::result::{ExecutionOutput, Outcome, RunResult, StackResult, StackSummary};
 use cdkd_core::run::{Document as _, Run};
 use cdkd_core::stack_plan::view::StackView;
@@ -60,7 +61,7 @@ impl Findings {
         let response = ExecutionOutput {
             cdkd_version: Some(cdkd_version::RELEASE.to_owned()),
             outcome: Outcome::Planned,
-            stacks: summaries.clone(),
+            stacks: summaries.iter().cloned().map(StackResponse::from).collect(),
             notices: first_items(&notices),
             warnings: first_items(&warnings),
             result: run.document_key(RunResult::NAME),
@@ -115,13 +116,14 @@ fn summarize(plan: &PlanDocument, view: &StackView) -> StackSummary {
 
 /// Fails if a plan has changes. Pipelines use this to check that the deployed stacks are as the app says.
 pub(super) fn require_no_changes(
-    summaries: &[StackSummary],
+    stacks: &[StackResponse],
     runs_bucket: &str,
     plan_key: &str,
     result_key: &str,
 ) -> Result<()> {
-    let changed_stacks: Vec<String> = summaries
+    let changed_stacks: Vec<String> = stacks
         .iter()
+        .map(|stack| &stack.summary)
         .filter(|summary| summary.changes == Some(true))
         .map(|summary| summary.key().to_string())
         .collect();
@@ -138,7 +140,7 @@ pub(super) fn require_no_changes(
     };
     Err(Error::new(
         Code::PlanHasChanges,
-        format!("a deploy would change {} of {} stacks: {listed_names}{and_more}", changed_stacks.len(), summaries.len()),
+        format!("a deploy would change {} of {} stacks: {listed_names}{and_more}", changed_stacks.len(), stacks.len()),
     )
     .hint(format!("`--fail` makes any change an error; deploy the app to apply the changes. The plan is at s3://{runs_bucket}/{plan_key}"))
     .detail("plan", plan_key)

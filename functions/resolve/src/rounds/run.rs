@@ -21,7 +21,6 @@ use cdkd_core::run::plan::{
     mark_held_by_leftovers, mark_recreated, resources_given_up,
 };
 use cdkd_core::run::stack::UnplannedStack;
-use cdkd_core::run::stack::secret_outputs::mark_secret_outputs;
 use cdkd_core::run::steps::resolve::fixed_names::importable_names;
 use cdkd_core::run::steps::resolve::moves::planned_stacks;
 use cdkd_core::run::steps::resolve::preparation::{may_have_unchanged, unchanged_stacks};
@@ -173,7 +172,6 @@ async fn plan_in_rounds<'c>(
             stack.existing.extend(to_import);
             stack.held_by_readers = extras.held_by_readers.get(stack.key()).cloned().unwrap_or_default();
         }
-        mark_secret_outputs(&mut unplanned);
 
         let mut plan =
             Box::pin(plan_stacks(reader, view, run, config, unplanned, extras.makes_offers)).await?;

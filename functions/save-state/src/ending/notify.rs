@@ -9,6 +9,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
 use cdkd_core::arn::Arn;
 use cdkd_core::render::notice::Notice;
+use cdkd_core::render::notice::RunFacts;
 use cdkd_core::run::Run;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -53,14 +54,14 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
 
     // A run that could change nothing, such as a dry run, gets no notice. That does not depend on its stacks, so it is
     // checked before the configuration is read.
-    if Notice::for_run(&run, &ended, &[]).is_none() {
+    if Notice::for_run(&run, &ended, &RunFacts::default()).is_none() {
         return Ok(Notified { notified: 0 });
     }
 
     // A run that was refused early has no configuration, and one that destroys has no `notificationArns`.
     let config = config_if_readable(invocation, &run).await?;
-    let stacks = config.as_ref().map_or_default(|config| config.stacks());
-    let Some(notice) = Notice::for_run(&run, &ended, &stacks) else { return Ok(Notified { notified: 0 }) };
+    let facts = config.as_deref().map_or_default(RunFacts::from);
+    let Some(notice) = Notice::for_run(&run, &ended, &facts) else { return Ok(Notified { notified: 0 }) };
 
     let mut topics: BTreeSet<String> = invocation.settings.notice_topic.iter().cloned().collect();
     if let Some(deploy) = config.as_ref().and_then(|config| config.deploy().ok()) {

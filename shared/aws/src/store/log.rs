@@ -6,6 +6,8 @@
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::EntryKey;
 use cdkd_core::revision::log::{self, Log, LogKey, LoggedRun};
+use cdkd_core::revision::log::{Removal, RemovalKey};
+use cdkd_core::revision::retained::RetainedNote;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::rollback::attempts::LogReader;
@@ -54,6 +56,21 @@ impl StateBucket {
     pub async fn log_confirmation(&self, run: &str, summary: &DeploySummary) -> Result<()> {
         let object_key = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), system::now());
         self.write_log_object(&object_key, format::write(summary)).await
+    }
+
+    pub async fn log_removal(&self, key: &RemovalKey, removal: &Removal) -> Result<()> {
+        self.write_log_object(&key.object_key(&self.settings.prefix), format::write(removal)).await
+    }
+
+    /// Returns the removals of all stacks, the oldest first.
+    pub async fn removals(&self) -> Result<Vec<RemovalKey>> {
+        let prefix = &self.settings.prefix;
+        let listed = self.aws.store.list(&self.settings.state_bucket, &RemovalKey::folder(prefix)).await?;
+        Ok(listed.iter().filter_map(|object| RemovalKey::parse(&object.key, prefix)).collect())
+    }
+
+    pub async fn note_retained(&self, note: &RetainedNote) -> Result<()> {
+        self.write_log_object(&note.object_key(&self.settings.prefix), format::write(note)).await
     }
 
     async fn write_log_object(&self, object_key: &str, body: Vec<u8>) -> Result<()> {

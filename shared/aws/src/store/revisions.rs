@@ -239,6 +239,12 @@ impl<'a> Revisions<'a> {
         })
     }
 
+    /// Like [`Self::construct_paths`], for the revision that the stack had before a run.
+    pub async fn earlier_paths(self, digest: Option<&Digest>) -> BTreeMap<ResourceAddress, String> {
+        let Some(digest) = digest else { return BTreeMap::new() };
+        self.read_earlier(digest).await.ok().flatten().map_or_default(|revision| revision.construct_paths())
+    }
+
     /// Lists the history. Its entries are known from their object keys alone, so none is read.
     pub async fn history(self) -> Result<History> {
         let listed = self.store.list(self.bucket, &history::folder(self.key, self.prefix)).await?;

@@ -147,7 +147,7 @@ impl Command {
             | Self::Status(inspect::status::Status { stacks })
             | Self::Scrub(maintain::scrub::Scrub { stacks, .. }) => Names::OnlyStacks(stacks),
             Self::Outputs(inspect::outputs::Outputs { stack, .. })
-            | Self::Resources(inspect::resources::Resources { name: stack, .. })
+            | Self::Resources(inspect::resources::Resources { name: Some(stack) })
             | Self::Uses(inspect::stacks::StackArgument { stack })
             | Self::Unlock(inspect::stacks::StackArgument { stack })
             | Self::Cancel(deploy::cancel::Cancel { target: Some(stack) })

@@ -21,6 +21,7 @@ pub mod not_compared;
 pub mod observations;
 pub mod report;
 pub mod rotation;
+pub mod scope;
 pub mod secrets;
 pub mod settings;
 pub mod steps;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::report::CheckedStack;
+use crate::input::options::is_default;
 use crate::name::{RecordKey, Region};
 use crate::run::document;
 
@@ -24,6 +25,8 @@ pub struct CheckPlan {
     pub execution: String,
     /// Whether the execution fails if anything has drifted, a resource cannot be read, or a stack is busy.
     pub fail: bool,
+    #[serde(default, rename = "preparesRevert", skip_serializing_if = "is_default")]
+    pub prepares_revert: bool,
     /// How many batches there are.
     pub batches: usize,
 }
@@ -35,6 +38,12 @@ pub struct Batch {
     pub execution: String,
     /// Whether to mark the drift in the state records, so that the next deploy reverts it.
     pub accept: bool,
+    /// Whether these marks hold only for the redeploy that names this check.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prepares_revert: bool,
+    /// By stack, the only resources to check.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub resources: BTreeMap<String, Vec<String>>,
     /// The most resources that this batch reads in a second. `None` means no limit.
     pub reads_per_second: Option<f64>,
     pub stacks: Vec<RecordKey>,

@@ -109,6 +109,8 @@ pub struct StartDeploy {
     #[schemars(with = "bool", title = "true, false, or an object with physical ids")]
     pub adopt: Option<Adoption>,
     pub redeploy: bool,
+    /// With `redeploy`, the id that a drift check with `prepareRevert` has returned.
+    pub revert_id: Option<String>,
     /// Where to go back to: `previous`, the name of a run, or that name with `~1` for the state just before
     /// the run.
     pub rollback_to: Option<String>,
@@ -226,7 +228,11 @@ pub struct StartDestroy {
 pub struct StartDrift {
     pub stacks: Vec<String>,
     pub region: Option<String>,
+    /// By stack, the only resources to check, as construct paths or logical ids. Other stacks are checked whole.
+    pub resources: BTreeMap<String, Vec<String>>,
     pub accept: bool,
+    /// Whether the drift is marked for one redeploy, which has to give the `revertId` of the response.
+    pub prepare_revert: bool,
     pub fail: bool,
     pub started_by: String,
 }

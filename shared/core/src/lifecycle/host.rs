@@ -12,11 +12,13 @@ use serde_json::{Map, Value};
 
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
+use crate::name::PhysicalId;
 use crate::name::{RecordKey, ResourceType};
 use crate::protocol::call::{End, Request};
 use crate::protocol::journal::Entry;
 use crate::provider::{Address, Intent, Provider, ProviderKind};
 use crate::references::exports::Published;
+use crate::revision::retained::RetainedResource;
 use crate::run::adoption::survey::ProbedResource;
 use crate::secrets::comparison::{Comparison, UndecidedValue};
 use crate::stack_plan::Step;
@@ -153,6 +155,13 @@ pub trait Host {
 
     /// Returns the resources that the stack has retained according to its history. The latest come last.
     fn retained_resources(&self) -> Pending<'_, Result<Vec<ResourceState>>>;
+
+    /// Notes that a resource leaves the stack and stays in AWS. `identifier` is the one of Cloud Control.
+    fn note_retained<'a>(
+        &'a self,
+        resource: RetainedResource,
+        identifier: &'a PhysicalId,
+    ) -> Pending<'a, Result<()>>;
 
     /// Logs that a step has failed.
     fn log_failure(&self, step: &str, error: &Error);

@@ -78,6 +78,8 @@ pub(crate) struct Target<'a> {
     pub was_deployed_before: bool,
     /// See [`Request::used_attributes`].
     pub used_attributes: Vec<UsedAttribute>,
+    /// The ids of the replaced dependencies that stay for other stacks, such as an old queue that a reader still uses.
+    pub held_ids: Vec<PhysicalId>,
 }
 
 /// Returns a value with placeholders for its secrets.
@@ -126,6 +128,7 @@ impl<'a> Target<'a> {
             state_to_restore: Some(state),
             retains_replaced: false,
             was_deployed_before: true,
+            held_ids: Vec::new(),
             used_attributes: super::adoption::used_attributes::for_rollback(address, state),
         })
     }

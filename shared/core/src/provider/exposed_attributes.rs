@@ -1,5 +1,7 @@
 //! Finds the attributes of custom resources that a record has in plain text, although they are secrets.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::custom_attributes::replace_credential;
@@ -17,7 +19,7 @@ pub fn exposed_in(
     address: &ResourceAddress,
     state: &ResourceState,
 ) -> Vec<(String, String)> {
-    state.exposed_credentials_or(&|_, text| {
+    state.exposed_credentials_or(&|name, text| {
         let dependents =
             record.resource_states().map(|(_, other)| other).filter(|other| depends_on(other, address));
         let secrets =
@@ -27,8 +29,24 @@ pub fn exposed_in(
         let has_text = |secret: &str| {
             replace_credential(secret, text, "") != secret || secret.contains(&json!(text).to_string())
         };
-        plain_secrets.any(has_text) && !strings(&resource_names(record)).any(|name| name.contains(text))
+        let is_secret_elsewhere = state.cdkd_metadata().used_as_secret.items().any(|used| used == name);
+        (is_secret_elsewhere || plain_secrets.any(has_text))
+            && !strings(&resource_names(record)).any(|name| name.contains(text))
     })
+}
+
+/// Notes that another stack uses an attribute as a secret. Returns the new state, unless that exposes nothing further.
+pub(crate) fn used_as_secret(
+    record: &Record,
+    address: &ResourceAddress,
+    attribute: &str,
+) -> Option<ResourceState> {
+    let before = record.view(address)?;
+    let mut names: BTreeSet<String> = before.cdkd_metadata().used_as_secret.items().cloned().collect();
+    names.insert(attribute.to_owned());
+    let mut state = before.clone();
+    state.change_cdkd_metadata(|cdkd| cdkd.used_as_secret.set_items(names));
+    (exposed_in(record, address, &state) != exposed_in(record, address, before)).then_some(state)
 }
 
 pub(crate) fn resource_names(record: &Record) -> Value {

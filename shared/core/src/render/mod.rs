@@ -4,6 +4,7 @@
 //! This module only presents. No code that makes a decision uses it.
 
 pub mod graph;
+pub mod history;
 pub mod notice;
 pub mod plan;
 pub mod result;

@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use crate::error::{Cause, Code};
 use crate::name::RecordKey;
 use crate::revision::lost::LostRecord;
+use crate::run::Action;
+use crate::run::documents::config::RunConfig;
 use crate::run::documents::result::Outcome;
 use crate::run::{Run, RunOperation};
 
@@ -77,6 +79,24 @@ impl EndedExecution {
     }
 }
 
+/// What the configuration of a run says beyond its input, which may have only the id of a saved plan.
+#[derive(Default)]
+pub struct RunFacts {
+    pub stacks: Vec<RecordKey>,
+    pub is_rollback: bool,
+    pub commit: Option<String>,
+}
+
+impl From<&RunConfig> for RunFacts {
+    fn from(config: &RunConfig) -> Self {
+        Self {
+            stacks: config.stacks(),
+            is_rollback: config.action() == Action::Rollback,
+            commit: config.commit().map(str::to_owned),
+        }
+    }
+}
+
 /// A notification about a run, a stack that expires, or a lost state record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
@@ -124,8 +144,9 @@ impl Notice {
     /// Describes how a run has ended. Returns `None` for a dry run, for a run that has stopped to ask the user, and for
     /// a search for secrets or drift, which has alarms of its own.
     ///
-    /// `stacks` are those that the run has selected. The list is empty if the run has ended before it selected any.
-    pub fn for_run(run: &Run, ended: &EndedExecution, stacks: &[RecordKey]) -> Option<Self> {
+    /// `facts` has its defaults if the run has ended before it selected any stacks.
+    pub fn for_run(run: &Run, ended: &EndedExecution, facts: &RunFacts) -> Option<Self> {
+        let stacks = &facts.stacks;
         let input = parse_json(ended.input.as_deref());
         let output = parse_json(ended.output.as_deref());
         if run.operation.only_examines() || asks_for_dry_run(&input) || ended.has_stopped_to_ask(&input) {
@@ -140,12 +161,17 @@ impl Notice {
             if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
         let stack_summaries = stack_summaries.as_array().map_or_default(Vec::as_slice);
 
-        let verb = verb_of_title(run.operation, ended, &input, &output);
+        let is_rollback = facts.is_rollback || input["rollbackTo"].is_string();
+        let verb = verb_of_title(run.operation, is_rollback, ended, &input, &output);
         let names = stack_names(stack_summaries, stacks, &input);
         let title = cut(&format!("{verb} {}", list_of_stacks(&names)), MAX_TITLE_LENGTH);
 
         // The body has a line for each stack, followed by the error if there is one.
         let mut body = lines_of_stacks(stack_summaries, stacks, &input);
+        let commit = facts.commit.as_deref().or(input["commit"].as_str().filter(|_| !is_rollback));
+        body.extend(
+            commit.map(|commit| format!("{}commit {commit}", if is_rollback { "back to " } else { "" })),
+        );
         let error_code = ended.error_code();
         if let Some(error_code) = error_code {
             body.push(format!("{error_code}: {}", ended.error_message(cause.as_ref())));
@@ -181,6 +207,9 @@ impl Notice {
                 },
             },
         });
+        if let Some(commit) = commit {
+            chat["metadata"]["additionalContext"]["commit"] = json!(commit);
+        }
         if let Some(hint) = hint {
             chat["content"]["nextSteps"] = json!([cut(&hint, MAX_DESCRIPTION_LENGTH)]);
         }
@@ -234,6 +263,7 @@ fn text_field<'s>(summary: &'s Value, field: &str) -> &'s str {
 /// Returns the words before the names of the stacks in the title, such as "Could not deploy".
 fn verb_of_title(
     operation: RunOperation,
+    is_rollback: bool,
     ended: &EndedExecution,
     input: &Value,
     output: &Value,
@@ -242,13 +272,14 @@ fn verb_of_title(
     let retains_all = input["retainAll"] == true;
 
     match (operation, has_failed) {
+        (RunOperation::Destroy, false) if output["stacks"] == json!([]) => "Nothing was left of",
         (RunOperation::Destroy, false) if retains_all => "Stopped managing",
         (RunOperation::Destroy, true) if retains_all => "Could not stop managing",
         (RunOperation::Destroy, false) => "Destroyed",
         (RunOperation::Destroy, true) => "Could not destroy",
         (_, false) if output["outcome"] == "unchanged" => "Nothing to change in",
-        (_, false) if input["rollbackTo"].is_string() => "Rolled back",
-        (_, true) if input["rollbackTo"].is_string() => "Could not roll back",
+        (_, false) if is_rollback => "Rolled back",
+        (_, true) if is_rollback => "Could not roll back",
         (_, false) => "Deployed",
         (_, true) => "Could not deploy",
     }
@@ -339,7 +370,11 @@ mod tests {
             };
 
             assert_eq!(ended.needs_attention(), is_reported, "{ended:?}");
-            assert_eq!(Notice::for_run(&run("deploy"), &ended, &[]).is_some(), is_reported, "{ended:?}");
+            assert_eq!(
+                Notice::for_run(&run("deploy"), &ended, &RunFacts::default()).is_some(),
+                is_reported,
+                "{ended:?}"
+            );
         }
     }
 
@@ -370,7 +405,7 @@ mod tests {
             ("scrub", ended("SUCCEEDED", json!({}), json!({})), None),
         ];
         for (machine, ended, expected) in table {
-            let notice = Notice::for_run(&run(machine), &ended, &[]);
+            let notice = Notice::for_run(&run(machine), &ended, &RunFacts::default());
             assert_eq!(notice.as_ref().map(|notice| notice.title.as_str()), expected);
         }
     }
@@ -385,7 +420,7 @@ mod tests {
             cause: Some(cause.to_string()),
             ..ended("FAILED", json!({ "startedBy": "ada" }), Value::Null)
         };
-        let notice = Notice::for_run(&run("deploy"), &failed, &[]).unwrap();
+        let notice = Notice::for_run(&run("deploy"), &failed, &RunFacts::default()).unwrap();
         assert_eq!(notice.title, "Could not deploy Wb", "a subject has ASCII alone");
         assert_eq!(
             notice.text,
@@ -396,7 +431,7 @@ mod tests {
         assert_eq!(notice.chat["metadata"]["additionalContext"]["outcome"], "ProvisioningFailed");
 
         let long = EndedExecution { cause: Some("x".repeat(50_000)), ..failed };
-        let notice = Notice::for_run(&run("deploy"), &long, &[]).unwrap();
+        let notice = Notice::for_run(&run("deploy"), &long, &RunFacts::default()).unwrap();
         let description = notice.chat["content"]["description"].as_str().unwrap();
         assert!(description.len() <= MAX_DESCRIPTION_LENGTH && description.ends_with("..."));
     }
@@ -405,9 +440,12 @@ mod tests {
     fn a_released_stack_is_not_called_destroyed() {
         let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "destroyed" });
         let output = json!({ "outcome": "destroyed", "stacks": [stack] });
-        let notice =
-            Notice::for_run(&run("destroy"), &ended("SUCCEEDED", json!({ "retainAll": true }), output), &[])
-                .unwrap();
+        let notice = Notice::for_run(
+            &run("destroy"),
+            &ended("SUCCEEDED", json!({ "retainAll": true }), output),
+            &RunFacts::default(),
+        )
+        .unwrap();
         assert_eq!(notice.title, "Stopped managing Web");
         assert_eq!(notice.text, "Web (eu-west-1): no longer managed, kept in AWS");
         assert_eq!(notice.chat["metadata"]["additionalContext"]["outcome"], "destroyed");

@@ -53,7 +53,7 @@ pub use handlers::{is_custom, is_second_create_harmless};
 pub(crate) use handlers::{is_delete_harmless, returns_credential};
 pub(crate) use imports::{REPOSITORY, import_ignores, import_writes_nothing, removed_by_import};
 pub(crate) use on_demand::OnDemand;
-pub(crate) use parts::is_deleted_with;
+pub(crate) use parts::{is_deleted_with, is_part};
 pub(crate) use passive::attached_roles;
 pub use passive::is_passive;
 pub(crate) use replacements::{create_time_defaults, replacing_property};

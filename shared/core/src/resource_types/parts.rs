@@ -15,3 +15,8 @@ const PARTS: [(&str, &[&str]); 5] = [
 pub(crate) fn is_deleted_with(part: &str, whole: &str) -> bool {
     PARTS.iter().any(|(parent, parts)| *parent == whole && parts.contains(&part))
 }
+
+/// Whether AWS deletes the resources of a type together with their parents.
+pub(crate) fn is_part(type_name: &str) -> bool {
+    PARTS.iter().any(|(_, parts)| parts.contains(&type_name))
+}

@@ -8,12 +8,14 @@
 //!
 //! - `history` has, for each stack, an entry for each run that has begun to change it.
 //! - `log` has one summary for each of these runs, which outlives the stacks.
+//! - `retained` has the notes of the resources that stacks have left in AWS.
 //! - `lost` notices a record that was deleted or overwritten, and `restore` brings it back.
 
 pub mod history;
 pub mod log;
 pub mod lost;
 pub mod restore;
+pub mod retained;
 mod source;
 #[cfg(test)]
 mod tests;

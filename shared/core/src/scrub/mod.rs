@@ -18,6 +18,7 @@ pub mod cleaner;
 pub mod document;
 pub mod evidence;
 pub mod inventory;
+pub mod leaks;
 pub mod record;
 pub mod report;
 pub mod revision;

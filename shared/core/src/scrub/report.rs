@@ -19,6 +19,8 @@ use serde_json::{Value, json};
 use super::clean::CleanStack;
 use super::cleaner::{Finding, Obstacle};
 use super::inventory::{Owner, StoredObject};
+use super::leaks::Leak;
+use crate::address::ResourceAddress;
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
@@ -337,7 +339,7 @@ fn display_name(secret: &Secret) -> String {
 }
 
 /// The whole result of a scrub.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
     pub dry_run: bool,
     /// What was found in each stack and run that was examined.
@@ -345,12 +347,16 @@ pub struct Report {
     /// How many stacks had not changed since they were clean.
     pub unchanged: usize,
     pub warnings: Vec<String>,
+    /// The secrets that only earlier scrubs have found, and that are not rotated yet.
+    pub unrotated: Vec<Leak>,
+    /// The deployed resources that have any of these or of the found secrets.
+    pub users: BTreeSet<(RecordKey, ResourceAddress)>,
 }
 
 impl Report {
     /// Returns the secrets of all stacks and runs. Those that are not known to be rotated come first, and within each
     /// group the oldest leak.
-    fn secrets(&self) -> Vec<FoundSecret> {
+    pub fn secrets(&self) -> Vec<FoundSecret> {
         let mut all: BTreeMap<(&str, &str), FoundSecret> = BTreeMap::new();
         for secret in self.examined.iter().flat_map(|examined| &examined.secrets) {
             let entry = all
@@ -429,6 +435,8 @@ impl Report {
             "secrets": self.secrets(),
             "stacks": stacks.collect::<Vec<_>>(),
             "order": self.retry_order(),
+            "unrotated": self.unrotated,
+            "users": self.users,
             "warnings": self.warnings,
         })
     }
@@ -440,6 +448,8 @@ impl Report {
             examined: Vec::deserialize(&document["stacks"]).ok()?,
             unchanged: 0,
             warnings: Vec::deserialize(&document["warnings"]).ok()?,
+            unrotated: Vec::deserialize(&document["unrotated"]).unwrap_or_default(),
+            users: BTreeSet::deserialize(&document["users"]).unwrap_or_default(),
         };
 
         // The document lists a clean stack only if it has a warning. The other clean stacks are counted as `unchanged`,
@@ -466,6 +476,12 @@ impl Report {
             "outcome": self.outcome(), "counts": self.counts(), "secrets": listed.collect::<Vec<_>>(),
             "report": report_key, "text": text_key,
         });
+        if !self.unrotated.is_empty() {
+            let listed = self.unrotated.iter().take(MAX_LISTED_IN_RESPONSE).map(|leak| {
+                json!({ "reference": leak.reference, "region": leak.region, "since": format_time(leak.since), "run": leak.run })
+            });
+            response["unrotated"] = listed.collect();
+        }
         if !self.warnings.is_empty() {
             response["warnings"] = json!(first_items(&self.warnings));
         }
@@ -517,17 +533,10 @@ impl Report {
         Error::new(Code::PlaintextSecretsFound, message).hint(hint)
     }
 
-    /// Returns the command that the user runs after rotating the secrets. It reverts the drift of the stacks with
-    /// leaks, and so sends the new values to their resources. Returns `None` if no stack has a leak, because the
-    /// command without stacks would revert the drift of other apps too.
+    /// Returns the command that gives the new values to the resources with the leaked secrets, if there are any.
     fn command_after_rotation(&self) -> Option<NextCommand> {
-        let mut stacks = Vec::new();
-        for examined in self.examined.iter().filter(|examined| !examined.secrets.is_empty()) {
-            if let Owner::Stack(key) = &examined.owner {
-                stacks.push(key);
-            }
-        }
-        if stacks.is_empty() { None } else { Some(NextCommand::revert_drift(stacks)) }
+        let users = self.users.iter().map(|(key, address)| (key, address.as_str()));
+        (!self.users.is_empty()).then(|| NextCommand::revert_drift_of(users))
     }
 
     /// Says how many secrets were found.
@@ -601,6 +610,8 @@ mod tests {
         let outcome = if dry_run { Outcome::Found } else { Outcome::Left };
         let web = Examined { secrets: findings.secrets(), removed_versions: 1, ..examined("Web", outcome) };
         Report {
+            unrotated: Vec::new(),
+            users: [(RecordKey::parse("Web", "eu-west-1").unwrap(), "Db".into())].into(),
             dry_run,
             examined: vec![web, examined("Api", Outcome::Clean)],
             unchanged: 3,

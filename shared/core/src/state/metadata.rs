@@ -114,6 +114,8 @@ pub(crate) struct OwnMetadata {
     pub rank: Field<u64>,
     /// The properties that have drifted. The next deploy sets them again.
     pub changed_by_hand: List<String>,
+    /// The attributes of a custom resource that another stack uses as secrets.
+    pub used_as_secret: List<String>,
     /// The last failed update.
     pub attempted: Field<Attempted>,
     /// When cdkd sent a Cloud Control request that it later cancelled or stopped waiting for. The service may still be working on it.

@@ -20,6 +20,7 @@ mod record;
 mod references;
 mod resource_secrets;
 mod resource_state;
+mod revert;
 pub mod stack_id;
 pub mod stack_records;
 #[cfg(test)]
@@ -42,6 +43,7 @@ pub use references::{
     RetiredExports,
 };
 pub use resource_state::{ProvisionedBy, ResourceState, is_same};
+pub use revert::PreparedRevert;
 
 #[expect(deprecated, reason = "programs name it by this path")]
 pub use crate::compatibility::Row;

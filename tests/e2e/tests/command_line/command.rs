@@ -395,16 +395,45 @@ fn topics_are_told_when_a_run_has_ended() {
         Stack::with("CommandN", &queue).property("notificationArns", json!([topic.token]))
     };
     world.deploy_with(stack(30), json!({ "options": { "dryRun": true } }));
-    world.deploy(stack(30));
+    world.deploy_with(stack(30), json!({ "commit": "c0ffee1" }));
     topic.wait(1);
     world.try_deploy(stack(99_999)).refused("ProvisioningFailed");
-    let began = Instant::now();
-    while topic.seen().len() < 2 {
-        assert!(began.elapsed() < PATIENCE, "{:?}", topic.seen());
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    let titles: Vec<Value> = topic.seen().iter().map(|notice| notice["content"]["title"].clone()).collect();
-    assert_eq!(titles, ["Deployed CommandN", "Could not deploy CommandN"]);
+    let wait_for = |count: usize| {
+        let began = Instant::now();
+        while topic.seen().len() < count {
+            assert!(began.elapsed() < PATIENCE, "{:?}", topic.seen());
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+    };
+    wait_for(2);
+    let release = |seconds: u32, commit: &str| {
+        world.deploy_with(
+            stack(seconds),
+            json!({ "commit": commit, "git": { "branch": "main", "committedAt": seconds } }),
+        );
+    };
+    release(40, "a1b2c3d");
+    wait_for(3);
+    release(50, "e4f5a6b");
+    wait_for(4);
+    let planned = world.run("cdkd-plan", &json!({ "rollbackTo": "previous", "stacks": ["CommandN"] }));
+    world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] })).output();
+    wait_for(5);
+
+    let describe = |notice: &Value| {
+        json!([notice["content"]["title"], notice["metadata"]["additionalContext"]["commit"]])
+    };
+    assert_eq!(
+        topic.seen().iter().map(describe).collect::<Value>(),
+        json!([
+            ["Deployed CommandN", "c0ffee1"],
+            ["Could not deploy CommandN", null],
+            ["Deployed CommandN", "a1b2c3d"],
+            ["Deployed CommandN", "e4f5a6b"],
+            ["Rolled back CommandN", "a1b2c3d"],
+        ])
+    );
+    run(world.aws.api(), &["runs"]).shows("roll back CommandN");
 }
 
 /// The command starts while people wait for it.

@@ -2,6 +2,7 @@
 //!
 //! Tests of what a run does in AWS belong to the folder of their feature. Start with `command`.
 
+mod audit;
 mod cdk_judge;
 pub(super) mod cdk_users;
 pub(super) mod command;

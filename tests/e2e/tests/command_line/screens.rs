@@ -13,7 +13,7 @@ use crate::failures::cancel::{crashing_handler, hang};
 use crate::guards::approval::{TYPIST, in_python};
 
 /// Runs the command on a terminal that cannot redraw, so that the screen is all that was printed. Returns it with the exit code.
-fn on_dumb_terminal(world: &World, arguments: &[&str], keys: &Value) -> (Option<i32>, String) {
+pub(super) fn on_dumb_terminal(world: &World, arguments: &[&str], keys: &Value) -> (Option<i32>, String) {
     let mut python = in_python(world, &[TYPIST, &keys.to_string()]);
     python.args(arguments).env("TERM", "dumb").env_remove("NO_COLOR").env_remove("CLICOLOR_FORCE");
     let output = python.output().unwrap();
@@ -137,9 +137,7 @@ fn the_commands_that_read_take_stacks_and_patterns_without_an_app() {
     }
     run("status Nothing").refuses("no deployed stack matches `Nothing`");
     run("logs Nothing").refuses("there is no run `Nothing`");
-    for line in ["destroy Read-* --yes", "drift Read-* --revert --yes"] {
-        run(line).refuses("AppNotFound");
-    }
+    run("destroy Read-* --yes").refuses("AppNotFound");
 
     // The record is named in its row and in one sentence, also if others cannot be judged without it.
     let record = "cdkd/Read-Data/us-east-1/state.json";

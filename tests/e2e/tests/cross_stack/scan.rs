@@ -261,8 +261,9 @@ fn e9_a_state_bucket_of_another_region() {
     assert_eq!(document(index)["exports"], json!({}));
     let mut left = there.list_objects(BUCKET, "").unwrap();
     let completions = left.extract_if(.., |key| key.contains("/_log/complete/")).count();
+    let removals = left.extract_if(.., |key| key.contains("/_log/removed/")).count();
     let summaries = left.extract_if(.., |key| key.starts_with("cdkd-templates/cdkd/_log/")).count();
-    assert_eq!((summaries, completions), (2, 2), "the log outlives the stacks");
+    assert_eq!((summaries, completions, removals), (2, 2, 2), "the log outlives the stacks");
     let references = "cdkd/_index/us-east-1/references.json";
     assert_eq!(
         left,

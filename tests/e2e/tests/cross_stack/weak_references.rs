@@ -376,3 +376,45 @@ fn a_resource_stays_for_a_stack_that_has_got_its_name_from_a_parameter() {
     world.deploy(app("by-name-two"));
     assert!(is_served(&world, "ByNameWeb") && world.queues("by-name-one") == 0);
 }
+
+#[test]
+fn a_queue_that_stays_for_a_reader_keeps_its_policy() {
+    let world = world();
+    world.give_up_data();
+    let app = |name: &str, is_broken: bool| {
+        let statement = json!({ "Effect": "Allow", "Principal": { "Service": "sns.amazonaws.com" }, "Action": "sqs:SendMessage", "Resource": { "Fn::GetAtt": ["Q", "Arn"] } });
+        let resources = json!({
+            "Q": { "Type": QUEUE, "Properties": { "QueueName": format!("guarded-{name}") } },
+            "Policy": { "Type": "AWS::SQS::QueuePolicy", "Properties": { "Queues": [{ "Ref": "Q" }], "PolicyDocument": { "Statement": [statement] } } },
+            "Last": { "Type": QUEUE, "DependsOn": "Policy", "Properties": { "VisibilityTimeout": if is_broken { 99_999 } else { 30 } } },
+        });
+        Stack::new(
+            "GuardedData",
+            &json!({ "Resources": resources, "Outputs": { "Url": { "Value": { "Ref": "Q" } } } }),
+        )
+    };
+    let has_own_policy = |url: &str| {
+        let request = json!({ "QueueUrl": url, "AttributeNames": ["Policy"] });
+        let found =
+            world.aws.api().json(cdkd_test_support::Json::Sqs, "GetQueueAttributes", &request).unwrap();
+        found["Attributes"]["Policy"]
+            .as_str()
+            .is_some_and(|policy| policy.contains(url.rsplit('/').next().unwrap()))
+    };
+    world.deploy([app("one", false), reader("GuardedWeb", "GuardedData")]);
+    let first = world.held("GuardedWeb");
+
+    assert_eq!(
+        world.try_deploy(app("two", true)).refused("ProvisioningFailed")["details"]["outcome"],
+        "rolledBack"
+    );
+    assert!(has_own_policy(&first));
+    world.deploy(app("three", false));
+    assert!(has_own_policy(&first) && has_own_policy(&world.physical_id("GuardedData", "Q")));
+    assert_eq!(world.deploy(app("three", false)).word(), "unchanged");
+
+    world.deploy([app("three", false), reader("GuardedWeb", "GuardedData")]);
+    assert!(!world.queue_lives(&first));
+    world.deploy([app("four", false), reader("GuardedWeb", "GuardedData")]);
+    world.destroy("GuardedData");
+}

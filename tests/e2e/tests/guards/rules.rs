@@ -66,7 +66,7 @@ fn a_stack_changes_only_by_a_saved_plan_and_loses_only_named_data() {
     api.json(Json::Ssm, "PutParameter", &by_hand).unwrap();
     run(api, &["drift", "Prod", "--revert", "--yes"]).refuses("RefusedByRule");
     assert_eq!(world.held("Prod"), "by hand");
-    // The first revert finds the drift on record already, and the second has to record it.
+    // The first revert finds the marks of the refused one, and the second finds none.
     for _ in 0..2 {
         api.json(Json::Ssm, "PutParameter", &by_hand).unwrap();
         let (has_succeeded, screen) = on_terminal(&world, &["drift", "Prod", "--revert"], "y\nn\n");

@@ -2,7 +2,7 @@
 
 use cdkd_e2e::{Handler, PARAMETER, Stack, says, setting, success, world, world_of_cloud_control};
 use cdkd_test_support::Json;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::command_line::command::{folder, run, text};
 use crate::deploys::turns::wait_until;
@@ -331,4 +331,49 @@ fn an_attribute_that_another_stack_uses_as_a_secret_is_one() {
         assert_eq!(stored.unwrap()["SecretString"], value);
         assert_eq!(world.aws.objects_with(value).unwrap(), [""; 0]);
     }
+}
+
+#[test]
+fn an_earlier_attribute_becomes_a_secret_when_another_stack_begins_to_use_it_as_one() {
+    let world = world();
+    let data = json!({ "Data": { "One": "Zq8-exported-before", "Two": "Zq8-exported-later" } });
+    let handler = Handler::new(&world, "later", move |event| Some(success(event, "later", &data)));
+    let producer = |names: &[&str]| {
+        let output = |name: &&str| {
+            (
+                name.to_string(),
+                json!({ "Value": { "Fn::GetAtt": ["Draw", name] }, "Export": { "Name": format!("later-{name}") } }),
+            )
+        };
+        let resources =
+            json!({ "Draw": { "Type": "Custom::Draw", "Properties": { "ServiceToken": handler.token } } });
+        Stack::new(
+            "LateDrawer",
+            &json!({ "Resources": resources, "Outputs": names.iter().map(output).collect::<Value>() }),
+        )
+    };
+    let secret = |name: &str| {
+        let properties = json!({ "Name": format!("later/{name}"), "SecretString": { "Fn::ImportValue": format!("later-{name}") } });
+        json!({ "Type": "AWS::SecretsManager::Secret", "Properties": properties })
+    };
+    let app = || {
+        let keeper = Stack::with("LateKeeper", &json!({ "One": secret("One"), "Two": secret("Two") }));
+        [producer(&["One", "Two"]), keeper.after(&["LateDrawer"])]
+    };
+    world.deploy(producer(&["One"]));
+    world.deploy(app());
+    assert_eq!(world.deploy(app()).word(), "unchanged");
+
+    for (name, value) in [("later/One", "Zq8-exported-before"), ("later/Two", "Zq8-exported-later")] {
+        let stored =
+            world.aws.api().json(Json::SecretsManager, "GetSecretValue", &json!({ "SecretId": name }));
+        assert_eq!(stored.unwrap()["SecretString"], value);
+        for stack in ["LateDrawer", "LateKeeper"] {
+            assert!(!world.record(stack).to_string().contains(value), "{}", world.record(stack));
+        }
+    }
+    // The versions from before have the values until the next scrub.
+    world.run("cdkd-scrub", &json!({})).output();
+    assert_eq!(world.aws.objects_with("Zq8-exported").unwrap(), [""; 0]);
+    assert_eq!(handler.seen().len(), 1);
 }

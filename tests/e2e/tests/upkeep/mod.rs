@@ -9,4 +9,5 @@ mod drift_of_values;
 mod garbage;
 mod images;
 mod publish;
+mod reverts;
 mod uploads;

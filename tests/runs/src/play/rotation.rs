@@ -38,6 +38,11 @@ impl Player<'_> {
             self.account.faults.replace(Faults::new(faults));
             self.revert(stack).await;
             self.account.faults.take();
+            self.coverage.fields.extend(["drift prepareRevert", "deploy revertId"].map(str::to_owned));
+            let check = self.check_for_drift(stack, "fail").await;
+            if check.has_succeeded() && !self.with_old_password(stack).is_empty() {
+                return Err(violation("a failed revert hides the drift", &stack.to_string()));
+            }
             let end = match self.revert(stack).await.failure {
                 Some(failure) if refusals.get(&stack) == Some(&failure.code) => "refused",
                 Some(failure) => {
@@ -102,9 +107,9 @@ impl Player<'_> {
 
     /// Does what `cdkdctl drift --revert` does.
     async fn revert(&self, stack: StackName) -> Run {
-        let mut run = self.check_for_drift(stack, "accept").await;
+        let mut run = self.check_for_drift(stack, "prepareRevert").await;
         if run.has_succeeded() {
-            let input = json!({ "redeploy": true, "stacks": [stack], "region": region_of(stack) });
+            let input = json!({ "redeploy": true, "stacks": [stack], "region": region_of(stack), "revertId": run.output["revertId"] });
             let intent = Intent { command: Command::Redeploy, machine: "deploy", input, ..Intent::default() };
             run = Box::pin(perform(intent)).await;
         }

@@ -10,6 +10,7 @@ use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::StackConfig;
+use cdkd_core::run::steps::begin::prepare_record;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::stack_id::new_stack_id;
 use cdkd_core::timestamp::Timestamp;
@@ -108,6 +109,12 @@ async fn load_stack(
     };
     let (locked, journal) =
         Session::take_over(invocation, run, key, taken, &id_if_new, async |session, mut records| {
+            if let Some(changes) = prepare_record(&mut records.record, config) {
+                // The journal of an earlier run may have changes of the same resources, which these have to follow.
+                session.change(&mut records, changes).await?;
+                records.save().await?;
+            }
+
             // `session.found_journal` is the journal as this invocation found it, and `open` are its open calls.
             let recover = !session.found_journal.open.is_empty() || needs_recovery(&records.record);
 

@@ -22,6 +22,7 @@ use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::{RunConfig, StackOfLevel};
+use cdkd_core::run::documents::result::Outcome;
 use cdkd_core::run::plan::leftovers_that_need_consent;
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
@@ -31,7 +32,7 @@ use cdkd_core::state::Record;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::dependencies::imports_among_stacks;
 pub(super) use self::dependencies::indirect_dependencies_among;
@@ -84,6 +85,9 @@ pub(crate) struct BeginResponse {
     /// `begin` itself fills this in, after `lock_stacks` has returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<u64>,
+    /// The output of the execution, if a destroy finds all of its stacks destroyed already.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    answer: Option<Value>,
 }
 
 #[derive(Serialize)]
@@ -193,6 +197,7 @@ async fn begin_deploy(
         wait: 0,
         selects_again: false,
         capacity: None,
+        answer: None,
     })
 }
 
@@ -226,6 +231,18 @@ async fn begin_destroy(
         Box::pin(find_stacks_and_write_config(invocation, &run, input, &awaited_stacks)).await?;
 
     let keys = config.stacks();
+    if keys.is_empty() {
+        line.leave(invocation).await?;
+        let answer = json!({
+            "outcome": Outcome::Destroyed, "stacks": [], "notices": config.notices, "warnings": [], "result": null,
+            "cdkdVersion": cdkd_version::RELEASE,
+        });
+        return Ok(BeginResponse {
+            levels: Some(Vec::new()),
+            answer: Some(answer),
+            ..BeginResponse::unlocked(run, Vec::new())
+        });
+    }
     let no_deploy_configs = BTreeMap::new();
     let locked =
         match lock_and_load_all(invocation, &run, keys.clone(), &no_deploy_configs, timeout, &line).await? {
@@ -259,6 +276,7 @@ async fn begin_destroy(
         wait: 0,
         selects_again: false,
         capacity: None,
+        answer: None,
     })
 }
 
@@ -276,6 +294,7 @@ impl BeginResponse {
             wait: 0,
             selects_again: false,
             capacity: None,
+            answer: None,
         }
     }
 }

@@ -6,6 +6,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::catalog::StackCatalog;
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::name::{RecordKey, Region, StackName};
+use cdkd_core::revision::log::{RemovalKey, RemovalKind};
 use cdkd_core::{Code, Error, Kind, NextCommand, Result};
 
 use crate::each;
@@ -47,10 +48,19 @@ pub(super) async fn find_stacks(
     }
 
     let mut notices = Vec::new();
+    let removals = if not_found_errors.is_empty() { Vec::new() } else { invocation.state.removals().await? };
     for (name, error) in not_found_errors {
-        // A destroyed stack is skipped only if at least one named stack still exists. If none exists, the user may have
-        // given the wrong names, so each name is an error.
-        if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
+        let is_named = |removal: &&RemovalKey| {
+            removal.stack.stack == *name
+                && input.region.as_ref().is_none_or(|region| *region == removal.stack.region)
+        };
+        let is_gone = match removals.iter().rfind(is_named) {
+            // The resources of a released stack still exist, so a destroy has not done what it is asked.
+            Some(removal) => removal.kind != RemovalKind::Release || input.retain_all,
+            // Without the log, the stack may have been released. A destroy of further stacks goes on all the same.
+            None => !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await?,
+        };
+        if is_gone {
             notices.push(format!(
                 "stack `{name}` is no longer in the state, so it is skipped: an earlier command has \
                  already removed it from cdkd"
@@ -178,37 +188,15 @@ fn find_awaited<'k>(
     awaited.iter().find(|key| key.stack == *name && asked_region.is_none_or(|region| *region == key.region))
 }
 
-/// Returns the error for an unknown stack, with a hint at the region or the name that the user may have meant.
+/// Returns the error for an unknown stack. Its hint guesses nothing, because a similar name may be another customer's.
 fn not_found(catalog: &StackCatalog, name: &StackName, region: Option<&Region>) -> Error {
-    let place = region.map_or_else(String::new, |region| format!(" in {region}"));
-    let error = Error::new(Code::StackNotFound, format!("cdkd manages no stack `{name}`{place}"));
-    if let Some((elsewhere, _)) = catalog.records.iter().find(|(key, _)| key.stack == *name) {
-        return error.hint(format!("it is deployed in {0}: add `--region {0}`", elsewhere.region));
+    let mut message = format!("cdkd manages no stack `{name}`");
+    if let Some(region) = region {
+        message = format!("{message} in {region}");
     }
-    let names = catalog.records.iter().map(|(key, _)| key.stack.as_str());
-    error.hint(format!("{} lists the deployed stacks", NextCommand::status())).suggest(name.as_str(), names)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_not_on_record_is_told_with_what_may_be_meant() {
-        let key = |stack: &str, region: &str| (RecordKey::parse(stack, region).unwrap(), String::new());
-        let catalog = StackCatalog {
-            records: vec![key("Frontend", "us-east-1"), key("Only", "eu-west-1")],
-            ..StackCatalog::default()
-        };
-        let region: Region = "us-east-1".parse().unwrap();
-        let table = [
-            ("Frontendd", None, "did you mean `Frontend`?"),
-            ("Only", Some(&region), "it is deployed in eu-west-1: add `--region eu-west-1`"),
-            ("Zzz", None, "`cdkdctl status` lists the deployed stacks"),
-        ];
-        for (name, region, hint) in table {
-            let error = not_found(&catalog, &name.parse().unwrap(), region);
-            assert_eq!((error.code(), error.hint_text()), (Code::StackNotFound, Some(hint)));
-        }
+    if let Some((namesake, _)) = catalog.records.iter().find(|(key, _)| key.stack == *name) {
+        message = format!("{message}, but one of the same name in {}", namesake.region);
     }
+    Error::new(Code::StackNotFound, message)
+        .hint(format!("{} lists the deployed stacks", NextCommand::status()))
 }

@@ -60,7 +60,10 @@ pub(super) async fn find_stacks_and_write_config(
     let catalog = invocation.catalog.list().await?;
     let FoundStacks { keys, notices } = find_stacks(invocation, &catalog, &input, awaited).await?;
     let records = read_records(invocation, &catalog, &keys).await;
-    check_resources_to_retain(invocation, &keys, &records, &input.retain).await?;
+    // The resources to retain may have been those of a stack that is gone.
+    if !keys.is_empty() {
+        check_resources_to_retain(invocation, &keys, &records, &input.retain).await?;
+    }
 
     let mut refusals = Vec::new();
     let mut warnings = Vec::new();

@@ -44,9 +44,7 @@ pub(super) async fn check_resources_to_retain(
             Code::InvalidInput,
             format!("`{id}` cannot be retained, because none of the stacks to destroy has a resource with this logical id"),
         );
-        error
-            .hint("name the logical id of a resource in the stacks that are destroyed")
-            .suggest(id.as_str(), known_ids.iter())
+        error.hint("name the logical id of a resource in the stacks that are destroyed")
     });
     Error::all(errors.collect())
 }

@@ -4,14 +4,18 @@
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
+use cdkd_core::revision::log::{Removal, RemovalKey};
+use cdkd_core::revision::retained::RetainedResource;
 use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::done::DoneStep;
 use cdkd_core::run::documents::plan::PlanDocument;
 use cdkd_core::run::documents::result::{Ended, Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::steps::publish::stored_exports;
 use cdkd_core::run::{RunOperation, StackRef};
 use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::stack_plan::Plan;
 use cdkd_core::state::tree::stabilizing_resources;
 
 use super::outputs::evaluate;
@@ -46,6 +50,7 @@ pub(super) async fn commit_deploy(
     let plan = &planned.plan;
     let mut warnings = commit::warnings(plan, &evaluation, &records.record, &steps);
 
+    let retained = retained_resources(session, plan, &records, &begun, &steps).await;
     let has_pending_deletes = commit::commit(&mut records, plan, &evaluation, cleaned);
     // This tells `finish` that no custom resource handler can have left a response to delete for this stack.
     let without_handlers = !begun.may_call_handlers(plan);
@@ -53,11 +58,11 @@ pub(super) async fn commit_deploy(
     // A stack that is pruned, or whose resources have all moved away, ends once nothing is left to delete.
     let leaves_app = planned.stack.inputs.config.reason.leaves();
     if leaves_app && cleaned && !has_pending_deletes {
-        warnings.extend(delete_records(session, &mut records).await?);
+        warnings.extend(delete_records(session, &config, &begun, &mut records).await?);
 
         let counts = Some(plan.counts_after(&records.record, &steps));
         let summary = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
-        let report = StackReport { warnings, steps, ..StackReport::default() };
+        let report = StackReport { warnings, retained, steps, ..StackReport::default() };
         return Ok((Ended { execution, summary, report, without_handlers }, Vec::new()));
     }
 
@@ -99,7 +104,7 @@ pub(super) async fn commit_deploy(
     let outputs = Some(records.record.outputs_of_template());
     // The report calls the resources that AWS is still creating `settling`.
     let settling = stabilizing_resources(&records.record).into_iter().map(String::from).collect();
-    let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
+    let report = StackReport { warnings, outputs, settling, retained, steps, ..StackReport::default() };
     Ok((Ended { execution, summary, report, without_handlers }, obsolete))
 }
 
@@ -144,7 +149,8 @@ pub(super) async fn commit_destroy(
     mut records: StackRecordStore,
 ) -> Result<Ended> {
     let key = &session.key;
-    let (plan, begun, steps) = futures::try_join!(
+    let (config, plan, begun, steps) = futures::try_join!(
+        documents.read::<RunConfig>(),
         documents.read_of::<PlanDocument>(stack),
         documents.read_of::<Begun>(stack),
         steps(documents, stack)
@@ -155,7 +161,8 @@ pub(super) async fn commit_destroy(
         records.save().await?;
         return Err(error);
     }
-    let warning_of_index = delete_records(session, &mut records).await?;
+    let retained = retained_resources(session, &plan, &records, &begun, &steps).await;
+    let warning_of_index = delete_records(session, &config, &begun, &mut records).await?;
 
     let mut warnings = plan.warnings.clone();
     warnings.extend(plan.warnings_about_retained(&records.record, &steps));
@@ -164,16 +171,51 @@ pub(super) async fn commit_destroy(
 
     let counts = Some(plan.counts_after(&records.record, &steps));
     let summary = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
-    let report = StackReport { warnings, steps, ..StackReport::default() };
+    let report = StackReport { warnings, retained, steps, ..StackReport::default() };
     let without_handlers = !begun.may_call_handlers(&plan);
     Ok(Ended { execution: session.run.execution.clone(), summary, report, without_handlers })
 }
 
-/// Deletes the revisions and records of an empty stack. Returns a warning if the index still has its exports.
-async fn delete_records(session: &Session, records: &mut StackRecordStore) -> Result<Option<String>> {
+/// Returns the resources that the run has left in AWS, with the construct paths that they had.
+async fn retained_resources(
+    session: &Session,
+    plan: &Plan,
+    records: &StackRecordStore,
+    begun: &Begun,
+    steps: &[DoneStep],
+) -> Vec<RetainedResource> {
+    let mut retained = plan.retained_after(&records.record, steps);
+    if !retained.is_empty() {
+        let paths =
+            session.invocation.state.revisions(&session.key).earlier_paths(begun.revision.as_ref()).await;
+        for resource in &mut retained {
+            resource.path = paths.get(&resource.logical_id).cloned();
+        }
+    }
+    retained
+}
+
+/// Logs the removal of an empty stack, and deletes its revisions and records. Returns a warning if the index still has its
+/// exports.
+async fn delete_records(
+    session: &Session,
+    config: &RunConfig,
+    begun: &Begun,
+    records: &mut StackRecordStore,
+) -> Result<Option<String>> {
+    let state = &session.invocation.state;
+    let kind = config.removal_kind();
+    let removal_key =
+        RemovalKey { at: begun.at, kind, stack: session.key.clone(), run: session.run.name.clone() };
+    let removal = Removal { claims: config.claims().clone() };
+    let lost_records = state.lost_records();
+    futures::try_join!(
+        state.log_removal(&removal_key, &removal),
+        lost_records.unmark_deployed(&session.key)
+    )?;
+
     // The revisions are deleted first. If this invocation dies in between, the record is still there and leads the next
     // run to the remaining revisions.
-    session.invocation.state.lost_records().unmark_deployed(&session.key).await?;
     let revisions = session.invocation.state.revisions(&session.key);
     if session.run.operation == RunOperation::Destroy {
         revisions.delete(&revisions.list_all().await?).await?;

@@ -20,6 +20,7 @@ use std::rc::Rc;
 use cdkd_core::Result;
 use cdkd_core::name::Region;
 use cdkd_core::scrub::clean::SecretVersions;
+use cdkd_core::scrub::leaks::Leak;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor, fields_beside};
 use cdkd_core::template::{Lookup, LookupResult};
 use cdkd_core::value::Secret;
@@ -184,6 +185,24 @@ impl SecretValues {
         let redactor = Redactor::for_scrub(&known, secrets);
         let newest = searched.iter().map(|value| value.is_newest).collect();
         Ok(SearchedSecrets { redactor, lost, versions: versions.into_iter().collect(), newest })
+    }
+
+    /// Returns the current version of a leaked secret, or `None` if it has been rotated or deleted. A new version that
+    /// changes only another field is no rotation.
+    pub async fn unrotated_version(&self, leak: &Leak) -> Result<Option<String>> {
+        let secret = Secret::own(&leak.reference);
+        let Some(read) = self.read_secret(&secret, &leak.region.parse()?).await? else { return Ok(None) };
+        let Some(history) = read.history.get() else { return Ok(None) };
+        let Some(current) = history.values.iter().find(|value| value.is_newest) else { return Ok(None) };
+
+        let field_of = |value: &VersionValue| match &read.json_key {
+            Some(key) => json_key_value(value.plain.reveal(), key, &secret.token).ok().map(Zeroizing::new),
+            None => Some(Zeroizing::new(value.plain.reveal().to_owned())),
+        };
+        let leaked_version = leak.version.as_ref().unwrap_or(&current.version);
+        let leaked = history.values.iter().find(|value| value.version == *leaked_version);
+        let is_unchanged = leaked.is_some_and(|leaked| field_of(leaked) == field_of(current));
+        Ok(is_unchanged.then(|| current.version.clone()))
     }
 
     /// Reads the history of a secret, unless it is cached. Returns `None` if the secret is not to be searched for.

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::assembly::manifests::tree::Assembly;
-use cdkd_core::assembly::stacks::select::stack_not_found_error;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 
@@ -184,7 +183,7 @@ impl Deployed<'_> {
     /// Returns the error for a construct path or pattern that the app does not have. For example, `Dev/Api` has been
     /// removed from the app. If `Dev-Api` is still deployed, the hint repeats the command with that name.
     async fn not_in_app_error(&self, assembly: &Assembly, word: &str) -> Error {
-        let error = Error::from(stack_not_found_error(assembly, word));
+        let error = self.not_in_assembly(assembly, word);
         let name_in_aws = word.replace('/', "-");
         let is_still_deployed = is_exact_name(&name_in_aws)
             && self.client.find_stack(&name_in_aws, self.config.region_on_command_line()).await.is_ok();

@@ -37,7 +37,7 @@ use cdkd_core::{Code, NextCommand};
 
 pub use self::existing::{Existing, StacksToSearch};
 use self::namesakes::refuse_namesakes;
-pub use self::resources::{logical_ids, resources_of};
+pub use self::resources::{at_path, logical_ids, resources_of};
 pub use self::to_read::StackFilter;
 use crate::app::patterns::{Indices, Wildcards, is_in_account, is_pattern};
 use crate::app::{App, patterns};
@@ -164,6 +164,19 @@ impl Deployed<'_> {
         }
     }
 
+    /// Returns the error for a word that the app lacks. A command that changes stacks suggests no similar name, which may be
+    /// that of another customer or stage.
+    fn not_in_assembly(&self, assembly: &Assembly, word: &str) -> Error {
+        let error = Error::from(stack_not_found_error(assembly, word));
+        if self.config.changes_stacks && !is_pattern(word) {
+            return error.hint(format!(
+                "{} lists the stacks of the app",
+                self.config.with_same_app(NextCommand::list())
+            ));
+        }
+        error
+    }
+
     /// Looks words up in the app. Stacks in another account, or outside of `--region`, are left out with a warning.
     ///
     /// The lookup fails in two cases:
@@ -184,7 +197,7 @@ impl Deployed<'_> {
         if in_app.is_empty() && found.unknown.is_empty() {
             return Err(unreachable_errors
                 .next()
-                .unwrap_or_else(|| stack_not_found_error(assembly, &words.join(" ")).into()));
+                .unwrap_or_else(|| self.not_in_assembly(assembly, &words.join(" "))));
         }
         for error in unreachable_errors {
             self.terminal.warn(&format!("{}, so it is left out", error.message));

@@ -16,7 +16,7 @@ use crate::deploy::region_runs::NamedStacks;
 impl Deployed<'_> {
     /// Fails if the command would change a stack of another app than the one in its folder. `in_app` are the selected
     /// stacks that the app has, and `other_words` the arguments that it does not know.
-    pub(super) async fn refuse_stacks_of_other_apps(
+    pub async fn refuse_stacks_of_other_apps(
         &self,
         in_app: BTreeSet<RecordKey>,
         other_words: &[String],

@@ -3,6 +3,8 @@
 //! Commands that change stacks accept patterns only within an app. Reading cannot harm another app, so outside of an app's folder a pattern
 //! such as `'Prod-*'` is matched against all deployed stacks.
 
+use std::collections::BTreeSet;
+
 use cdkd_client::{Error, Result};
 use cdkd_core::assembly::stacks::glob::glob_matches;
 use cdkd_core::name::RecordKey;
@@ -50,9 +52,14 @@ impl Deployed<'_> {
     /// Turns the stack arguments into a filter for deployed stacks.
     pub async fn filter(&self) -> Result<StackFilter> {
         if self.has_patterns_without_app() {
-            return Ok(StackFilter(self.as_names_in_aws(&self.config.stacks)));
+            return Ok(self.filter_by_names());
         }
         Ok(StackFilter(Box::pin(self.names()).await?))
+    }
+
+    /// Takes the arguments as names and patterns in AWS, without asking an app.
+    pub fn filter_by_names(&self) -> StackFilter {
+        StackFilter(self.as_names_in_aws(&self.config.stacks))
     }
 
     /// Like [`Self::find`], but outside of an app's folder a pattern selects all deployed stacks that it matches.
@@ -61,6 +68,26 @@ impl Deployed<'_> {
             return Box::pin(self.find()).await;
         }
         Ok(NamedStacks::from_keys(&self.matching_keys().await?))
+    }
+
+    /// Like [`Self::find_to_read`], but a pattern that the app lacks is matched against the names of the deployed stacks.
+    pub async fn find_matching(&self) -> Result<NamedStacks> {
+        let words = &self.config.stacks;
+        match Box::pin(self.find_to_read()).await {
+            Err(error) if error.is(Code::StackNotFound) && words.iter().any(|word| is_pattern(word)) => {
+                Box::pin(self.refuse_stacks_of_other_apps(BTreeSet::new(), words)).await?;
+                let filter = self.filter_by_names();
+                let stacks = self.client.stacks().await?;
+                let keys: Vec<&RecordKey> =
+                    stacks.iter().map(|stack| &stack.key).filter(|key| filter.matches(key)).collect();
+                if keys.is_empty() || self.config.names_app() {
+                    Err(error)
+                } else {
+                    Ok(NamedStacks::from_keys(keys))
+                }
+            }
+            found => found,
+        }
     }
 
     /// Like [`Self::names`], but treats patterns as [`Self::find_to_read`] does.

@@ -1,38 +1,38 @@
-//! `history` lists the deploys of stacks: when they ran, who started them, from which commit, and what they changed.
+//! `history` lists the deploys and destroys of stacks: when they ran, who started them, from which commit, and what they
+//! changed. For a resource or a run, it also shows the values before and after.
 //!
 //! Its run ids are what `rollback --to` takes. The starter and the commit are *claimed*: they come from the input of the run, and cdkd
 //! cannot verify them.
 
-use std::collections::BTreeSet;
+mod rows;
 
-use cdkd_client::{Client, DeployedResource, EntryStatus, Error, FormerDeploy, HistoryItem, Result};
-use cdkd_core::assembly::input::Claims;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_client::{Error, HistoryReader, Result};
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::documents::history::Entry;
-use cdkd_core::text::one_line;
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
 use futures::{StreamExt as _, stream};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use self::rows::Row;
 use crate::account::connect;
+use crate::app::patterns::is_pattern;
 use crate::config::Config;
-use crate::deployed::Deployed;
-use crate::screen::terminal::{Terminal, date};
-use crate::screen::{print, show};
+use crate::deployed::{Deployed, at_path};
+use crate::screen::print;
+use crate::screen::terminal::Terminal;
 
-/// How many changes of an entry are listed.
-const MAX_LISTED_CHANGES: usize = 3;
-/// How many characters of a commit are shown.
-const COMMIT_LENGTH: usize = 8;
 /// How many stacks have their resources read at the same time.
 const STACKS_AT_A_TIME: usize = 8;
-
-const COLUMNS: [&str; 7] = ["time", "run", "stack", "region", "by (claimed)", "commit (claimed)", "action"];
+/// The beginning of a run's id needs this many characters.
+const MIN_RUN_PREFIX: usize = 4;
 
 #[derive(Args)]
 pub struct History {
-    /// The names or construct paths of stacks, or patterns; defaults to all
+    /// The names, construct paths or patterns of stacks; defaults to all. One resource or run id also shows the values
+    #[arg(value_name = "STACK | RESOURCE | RUN")]
     pub stacks: Vec<String>,
     /// How many entries to list
     #[arg(long, short = 'n', default_value_t = 20)]
@@ -51,129 +51,162 @@ impl History {
             return Ok(());
         }
 
-        let filter = Deployed { client: &client, config, terminal }.filter().await?;
-        let is_wanted = |key: &RecordKey| filter.matches(key);
-        let items = client.history(is_wanted, self.number).await?;
-        if items.is_empty() && !filter.words().is_empty() && self.number > 0 {
-            // A destroy or a release removes the history of a stack, but its runs stay in the log of all deploys.
-            let former_deploys = client.former_deploys(is_wanted, self.number).await?;
-            if !former_deploys.is_empty() {
-                terminal.note("The stack is not deployed any more. These are its earlier deploys.");
-                print_former_deploys(&former_deploys, config, terminal);
-                return Ok(());
+        let deployed = Deployed { client: &client, config, terminal };
+        let history = client.history().await?;
+        let mut rows = Vec::new();
+        if let [word] = config.stacks.as_slice()
+            && !is_pattern(word)
+            && !known_stacks(&history).any(|key| key.stack.as_str() == word.replace('/', "-"))
+        {
+            rows = Box::pin(rows_of_run(&history, word, config.verbose)).await?;
+            if rows.is_empty() {
+                rows = Box::pin(self.rows_of_resource(&history, deployed, word)).await?;
             }
-
-            let message = format!("cdkd knows no deploys of a stack `{}`", filter.words().join("` or `"));
-            return Err(Error::with_code(Code::StackNotFound, message)
-                .hint(format!("{} lists all stacks", NextCommand::status())));
+        }
+        if rows.is_empty() {
+            rows = Box::pin(self.rows_of_stacks(&history, deployed)).await?;
         }
 
         if config.json {
-            terminal.print(&format!("{:#}", items.iter().map(as_json).collect::<Value>()));
-        } else if items.is_empty() {
+            terminal.print(&format!("{:#}", rows.iter().map(Row::as_json).collect::<Value>()));
+        } else if rows.is_empty() {
             terminal.note("no stack has a history yet; each deploy adds an entry");
         } else {
-            let header_row = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
-            // An entry has only logical ids. For resources that are still deployed, the construct path is shown instead.
-            let deployed_resources = read_resources(&client, &items).await;
-            let rows = items.iter().map(|item| row(item, &deployed_resources, config.verbose));
-            terminal.print_table(&[header_row].into_iter().chain(rows).collect::<Vec<_>>());
+            rows::print(&rows, terminal);
         }
         Ok(())
     }
-}
 
-/// Reads the deployed resources of the stacks that `items` belong to, and skips each stack that cannot be read.
-async fn read_resources(client: &Client, items: &[HistoryItem]) -> Vec<DeployedResource> {
-    let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
-    let results_by_stack: Vec<_> =
-        stream::iter(stacks).map(|stack| client.resources(stack)).buffered(STACKS_AT_A_TIME).collect().await;
-    results_by_stack.into_iter().flatten().flatten().collect()
-}
+    async fn rows_of_stacks(&self, history: &HistoryReader<'_>, deployed: Deployed<'_>) -> Result<Vec<Row>> {
+        let filter = deployed.filter().await?;
+        let (items, mut logged) = futures::try_join!(
+            history.items(|key, _| filter.matches(key), self.number),
+            history.removals(|removal| filter.matches(&removal.stack), self.number),
+        )?;
+        let names_stacks = !filter.words().is_empty() && self.number > 0;
+        if names_stacks && (items.is_empty() || !logged.is_empty()) {
+            logged.extend(
+                history.former_deploys(&history.log.runs, |key| filter.matches(key), self.number).await?,
+            );
+        }
+        if names_stacks && items.is_empty() && logged.is_empty() {
+            let words = filter.words().join("` or `");
+            return Err(Error::with_code(
+                Code::StackNotFound,
+                format!("cdkd knows no deploys of a stack `{words}`"),
+            )
+            .hint(format!(
+                "{} lists all stacks, and {} all runs",
+                NextCommand::status(),
+                NextCommand::runs()
+            )));
+        }
 
-/// Prints the deploys of stacks that were destroyed or released since.
-fn print_former_deploys(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) {
-    if config.json {
-        let as_json = |FormerDeploy { stack, run, at, kind, app, claims, .. }: &FormerDeploy| {
-            json!({
-                "stack": stack.stack, "region": stack.region, "time": at.as_secs(), "run": run, "action": kind,
-                "state": "removed", "app": app, "claims": claims, "changes": [], "moves": [],
-            })
-        };
-        return terminal.print(&format!("{:#}", deploys.iter().map(as_json).collect::<Value>()));
+        // An entry has only logical ids. For resources that are still deployed, the construct path is shown instead.
+        let stacks: BTreeSet<&RecordKey> =
+            items.iter().map(|item| &item.stack).filter(|_| !deployed.config.json).collect();
+        let resources: Vec<_> = stream::iter(stacks)
+            .map(|key| deployed.client.resources(key))
+            .buffered(STACKS_AT_A_TIME)
+            .collect()
+            .await;
+        let resources: Vec<_> = resources.into_iter().flatten().flatten().collect();
+
+        let entries =
+            items.into_iter().map(|item| Row::with_summary(item, &resources, deployed.config.verbose));
+        let mut rows = rows::newest_first(entries.collect(), logged);
+        rows.truncate(self.number);
+        Ok(rows)
     }
 
-    let rows = deploys.iter().map(|FormerDeploy { stack, run, at, kind, claims, .. }| {
-        vec![
-            date(*at),
-            show::short_run_id(run).to_owned(),
-            stack.stack.to_string(),
-            stack.region.to_string(),
-            one_line(&claims.started_by).into(),
-            commit_cell(claims),
-            kind.to_string(),
-        ]
-    });
-    terminal.print_table(&[COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>());
-}
+    /// Returns no rows if no stack has or had such a resource.
+    async fn rows_of_resource(
+        &self,
+        history: &HistoryReader<'_>,
+        deployed: Deployed<'_>,
+        word: &str,
+    ) -> Result<Vec<Row>> {
+        let mut by_stack = BTreeMap::<RecordKey, BTreeSet<ResourceAddress>>::new();
+        for resource in deployed.resources_named(word).await? {
+            by_stack.entry(resource.stack.clone()).or_default().insert(resource.address().clone());
+        }
+        if by_stack.is_empty() {
+            by_stack = former_resources(history, word).await?;
+        }
 
-/// Returns an entry as a row of `--json`. Its `key` has the time in milliseconds, the run, and the kind of run
-/// (`occasion`).
-fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Value {
-    json!({
-        "stack": stack.stack, "region": stack.region, "time": key.at / 1000, "run": key.run, "execution": entry.execution,
-        "action": key.occasion, "revision": entry.revision, "state": status, "app": entry.app, "claims": entry.claims,
-        "changes": entry.changes, "moves": entry.moves,
-    })
-}
-
-/// Returns the cells of an entry: those of [`COLUMNS`], and then the planned changes.
-fn row(
-    HistoryItem { stack, key, entry, fate: status }: &HistoryItem,
-    deployed_resources: &[DeployedResource],
-    is_verbose: bool,
-) -> Vec<String> {
-    let name_of = |logical_id: &str| {
-        let found = deployed_resources
-            .iter()
-            .find(|resource| resource.stack == *stack && resource.logical_id == logical_id);
-        one_line(found.map_or(logical_id, DeployedResource::name)).into_owned()
-    };
-    let status_suffix = match status {
-        EntryStatus::Current => ", current",
-        EntryStatus::Earlier => "",
-        // The run has failed before the stack got this revision, was rolled back, or is still in progress.
-        EntryStatus::Unpublished => ", not finished",
-    };
-    vec![
-        date(key.time()),
-        show::short_run_id(&key.run).to_owned(),
-        stack.stack.to_string(),
-        stack.region.to_string(),
-        one_line(&entry.claims.started_by).into(),
-        commit_cell(&entry.claims),
-        format!("{}{status_suffix}", key.occasion),
-        summary_of_changes(entry, name_of, if is_verbose { usize::MAX } else { MAX_LISTED_CHANGES }),
-    ]
-}
-
-/// Lists the first `limit` moves and changes of an entry, and counts the rest.
-fn summary_of_changes(entry: &Entry, name_of: impl Fn(&str) -> String, limit: usize) -> String {
-    let moves = entry.moves.iter().map(|moved| format!("move {} to {}", moved.from, moved.to));
-    let resource_changes = entry
-        .changes
-        .iter()
-        .map(|change| format!("{} {}", show::plain(&json!(change.operation)), name_of(&change.logical_id)));
-    let mut descriptions: Vec<String> = moves.chain(resource_changes).collect();
-    let unlisted_count = descriptions.split_off(limit.min(descriptions.len())).len();
-    if unlisted_count > 0 {
-        descriptions.push(format!("and {unlisted_count} more"));
+        let mut rows = Vec::new();
+        for (stack, addresses) in &by_stack {
+            let changed = history.changes_of_resources(stack, addresses.clone()).await?;
+            let shows_all_values = true;
+            rows.extend(
+                changed.into_iter().map(|(item, changes)| Row::with_changes(item, changes, shows_all_values)),
+            );
+        }
+        if rows.is_empty() && !by_stack.is_empty() {
+            return Err(Error::with_code(
+                Code::InvalidInput,
+                format!("none of the deploys that cdkd keeps has changed `{word}`"),
+            )
+            .hint(format!("{} lists these deploys", NextCommand::history(by_stack.keys()))));
+        }
+        let mut rows = rows::newest_first(rows, Vec::new());
+        rows.truncate(self.number.max(1));
+        Ok(rows)
     }
-    if descriptions.is_empty() { "no resource changes".to_owned() } else { descriptions.join(", ") }
 }
 
-/// Returns the start of a commit, with Git's own mark for uncommitted changes.
-fn commit_cell(claims: &Claims) -> String {
-    let mark = if claims.dirty { "-dirty" } else { "" };
-    format!("{:.COMMIT_LENGTH$}{mark}", one_line(&claims.commit))
+fn known_stacks<'h>(history: &'h HistoryReader<'_>) -> impl Iterator<Item = &'h RecordKey> {
+    history.log.histories.keys().chain(history.log.removals.values().map(|removal| &removal.stack))
+}
+
+/// Finds resources that have left their stack, whose name has to be the beginning of the word.
+async fn former_resources(
+    history: &HistoryReader<'_>,
+    word: &str,
+) -> Result<BTreeMap<RecordKey, BTreeSet<ResourceAddress>>> {
+    let mut by_stack = BTreeMap::new();
+    for key in history.log.histories.keys() {
+        let name = key.stack.as_str();
+        let mut addresses = BTreeSet::new();
+        if let Some(logical_id) = word.strip_prefix(&format!("{name}.")) {
+            addresses.insert(logical_id.into());
+        } else if word.contains('/') && word.replace('/', "-").starts_with(&format!("{name}-")) {
+            let paths = history.earlier_paths(key).await?;
+            addresses
+                .extend(at_path(word, paths.iter().map(|(address, path)| (address.clone(), path.as_str()))));
+        }
+        if !addresses.is_empty() {
+            by_stack.insert(key.clone(), addresses);
+        }
+    }
+    Ok(by_stack)
+}
+
+/// Returns a row for each stack that a run has changed, or none if the word is not the id of a run or its beginning.
+async fn rows_of_run(history: &HistoryReader<'_>, word: &str, is_verbose: bool) -> Result<Vec<Row>> {
+    let log = &history.log;
+    let deploys = log.runs.iter().map(|run| (run.name.as_str(), run.at));
+    let all_runs = deploys.chain(log.removals.values().map(|removal| (removal.run.as_str(), removal.at)));
+    let mut runs: BTreeMap<_, _> = all_runs
+        .filter(|(name, _)| *name == word || (word.len() >= MIN_RUN_PREFIX && name.starts_with(word)))
+        .collect();
+    if runs.contains_key(word) {
+        runs.retain(|name, _| *name == word);
+    }
+    if runs.len() > 1 {
+        let message = format!("the ids of {} runs begin with `{word}`; give more of the id", runs.len());
+        return Err(Error::with_code(Code::InvalidInput, message));
+    }
+    let Some((run, at)) = runs.pop_first() else { return Ok(Vec::new()) };
+
+    let is_in_run = |key: &RecordKey| log.histories[key].entries.iter().any(|entry| entry.run == run);
+    let mut items = history.items(|key, entry| entry.time() >= at && is_in_run(key), usize::MAX).await?;
+    items.retain(|item| item.key.run == run);
+    let entries = history.with_changes(items).await?;
+
+    let mut logged = history.removals(|removal| removal.run == run, usize::MAX).await?;
+    let summaries: Vec<_> = log.runs.iter().filter(|logged| logged.name == run).cloned().collect();
+    logged.extend(history.former_deploys(&summaries, |_| true, usize::MAX).await?);
+    let entries = entries.into_iter().map(|(item, changes)| Row::with_changes(item, changes, is_verbose));
+    Ok(rows::newest_first(entries.collect(), logged))
 }

@@ -10,8 +10,11 @@ use std::path::PathBuf;
 use cdkd_client::{Client, Error, Execution, Machine, Result};
 use cdkd_core::arn::execution_name;
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::Action;
+use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
+use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
@@ -19,6 +22,7 @@ use crate::account::connect;
 use crate::app::settings::write;
 use crate::config::Config;
 use crate::deployed::{Deployed, StackFilter};
+use crate::maintain::report::print_report;
 use crate::screen::follow::{folder_of, follow_as_onlooker, read_result, stacks_of_run, steps_of_ended};
 use crate::screen::print;
 use crate::screen::show;
@@ -27,6 +31,9 @@ use crate::screen::terminal::Terminal;
 
 /// The most runs that Step Functions lists at once.
 const MAX_RUNS: i32 = 1000;
+const RUNS_AT_A_TIME: usize = 8;
+/// The state machines whose runs plan or change stacks.
+const CHANGING: [Machine; 2] = [Machine::Deploy, Machine::Destroy];
 
 #[derive(Args)]
 pub struct Runs {
@@ -39,7 +46,7 @@ impl Runs {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
         if config.print {
-            for machine in [Machine::Deploy, Machine::Destroy] {
+            for machine in Machine::ALL {
                 let arn = client.machine(machine);
                 let max_items = self.number;
                 let line = format!(
@@ -49,10 +56,9 @@ impl Runs {
             }
             return Ok(());
         }
-        let mut rows = Vec::new();
-        for execution in newest_executions(&client, self.number).await? {
-            rows.push(read_row(&client, &execution).await?);
-        }
+        let executions = newest_executions(&client, &Machine::ALL, self.number).await?;
+        let reads = stream::iter(&executions).map(|execution| read_row(&client, execution));
+        let rows: Vec<RunRow> = reads.buffered(RUNS_AT_A_TIME).try_collect().await?;
         if config.json {
             terminal.print(&show::runs_as_json(&rows));
         } else {
@@ -65,11 +71,14 @@ impl Runs {
 /// Reads the input and the result of a run, for its row in the list.
 async fn read_row(client: &Client, execution: &Execution) -> Result<RunRow> {
     let mut described = client.describe(&execution.arn).await?;
-    // The input of a deploy of a saved plan has only the plan's id, so its stacks are read from the run's documents.
+    // The input of a deploy of a saved plan has only the plan's id, so the rest is read from the run's documents.
+    let mut is_rollback = described.input["rollbackTo"].is_string();
     if described.input["planId"].is_string()
-        && let Ok(Some(stacks)) = stacks_of_run(client, &folder_of(&execution.arn)).await
+        && let Ok(Some(document)) = client.document(&format!("{}/run.json", folder_of(&execution.arn))).await
+        && let Ok(config) = serde_json::from_slice::<RunConfig>(&document)
     {
-        described.input["stacks"] = stacks.iter().map(|stack| stack.stack.as_str()).collect();
+        described.input["stacks"] = config.stacks().iter().map(|key| key.stack.as_str()).collect();
+        is_rollback = config.action() == Action::Rollback;
     }
 
     let outcome = described.output["outcome"].as_str().unwrap_or("at work");
@@ -80,19 +89,21 @@ async fn read_row(client: &Client, execution: &Execution) -> Result<RunRow> {
         ended: execution.ended,
         result: described.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
         input: described.input,
+        is_rollback,
     })
 }
 
-/// Returns the most recent deploys, plans and destroys, newest first.
-async fn newest_executions(client: &Client, number: i32) -> Result<Vec<Execution>> {
-    let mut executions = client.executions(Machine::Deploy, number).await?;
-    match client.executions(Machine::Destroy, number).await {
+/// Returns the most recent runs of some state machines and of `cdkd-plan`, newest first.
+async fn newest_executions(client: &Client, machines: &[Machine], number: i32) -> Result<Vec<Execution>> {
+    let list = async |machine: &Machine| match client.executions(*machine, number).await {
         // The role of a pipeline may only deploy.
-        Err(error) if error.is(Code::AccessDenied) => {}
-        destroys => executions.extend(destroys?),
-    }
+        Err(error) if error.is(Code::AccessDenied) && *machine != Machine::Deploy => Ok(Vec::new()),
+        listed => listed,
+    };
+    let (listed, plans) = futures::join!(try_join_all(machines.iter().map(list)), client.plans(number));
+    let mut executions = listed?.concat();
     // An earlier installation has no `cdkd-plan`, and the role of a pipeline may lack the permission for it.
-    executions.extend(client.plans(number).await.unwrap_or_default());
+    executions.extend(plans.unwrap_or_default());
     executions.sort_by_key(|execution| std::cmp::Reverse(execution.started));
     executions.truncate(usize::try_from(number).unwrap_or_default());
     Ok(executions)
@@ -102,7 +113,7 @@ async fn newest_executions(client: &Client, number: i32) -> Result<Vec<Execution
 pub struct RunArgument {
     /// A run id as `runs` lists it, a prefix of one, or an execution ARN. A stack name or pattern selects its last deploy or
     /// destroy. Defaults to the
-    /// latest run
+    /// latest plan, deploy or destroy
     #[arg(value_name = "RUN | STACK")]
     pub target: Option<String>,
 }
@@ -118,6 +129,17 @@ impl RunArgument {
             print::command(config, terminal, &line);
             return Ok(());
         }
+        let is_run_of = |machine: &Machine| execution.contains(&format!(":{}:", machine.name()));
+        if let Some(machine) = [Machine::Drift, Machine::Scrub].into_iter().find(is_run_of) {
+            return match print_report(&client, machine, &execution, config, terminal).await? {
+                Err(error) if !config.json => {
+                    terminal.print_error(&error);
+                    Ok(())
+                }
+                _ => Ok(()),
+            };
+        }
+
         let ended = match client.poll(&execution).await? {
             // The run has already ended.
             Some(outcome) => {
@@ -165,7 +187,7 @@ impl RunArgument {
             }
         }
 
-        let recent_runs = newest_executions(client, MAX_RUNS).await?;
+        let recent_runs = newest_executions(client, &Machine::ALL, MAX_RUNS).await?;
         let runs_with_prefix: Vec<&Execution> =
             recent_runs.iter().filter(|execution| execution.name().starts_with(target.as_str())).collect();
         // If `Api` is a deployed stack and a run is named `Api-hotfix`, the argument `Api` means the stack.
@@ -191,7 +213,7 @@ impl RunArgument {
 async fn latest_run(client: &Client, with_plans: bool) -> Result<String> {
     // If plans are skipped, any number of them may be newer than the wanted run.
     let number = if with_plans { 1 } else { MAX_RUNS };
-    for execution in newest_executions(client, number).await? {
+    for execution in newest_executions(client, &CHANGING, number).await? {
         if with_plans || !is_of_plan_machine(&execution) {
             return Ok(execution.arn);
         }
@@ -203,9 +225,7 @@ async fn latest_run(client: &Client, with_plans: bool) -> Result<String> {
 
 /// Returns the ARN of the first run in the list that includes a stack of the filter, and is not a dry run.
 async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) -> Result<Option<String>> {
-    const RUNS_AT_A_TIME: usize = 8;
-
-    let runs = runs.iter().filter(|run| !is_of_plan_machine(run));
+    let runs = runs.iter().filter(|run| CHANGING.contains(&run.machine) && !is_of_plan_machine(run));
     let check_run =
         |run| async move { is_real_run_of_stack(client, run, filter).await.map(|is_match| (run, is_match)) };
     let mut answers = stream::iter(runs).map(check_run).buffered(RUNS_AT_A_TIME);

@@ -2,14 +2,12 @@
 //!
 //! This file starts the execution, waits for it, and prints its report.
 
-use cdkd_client::{Client, Machine, Result};
+use cdkd_client::{Machine, Result};
 use cdkd_core::input::execution::StartScrub;
-use cdkd_core::render::result::{OutputView, view};
-use cdkd_core::scrub::report::Report as ScrubReport;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::drift::report;
+use super::report::print_report;
 use crate::account::connect;
 use crate::config::Config;
 use crate::deploy::region_runs::NamedStacks;
@@ -49,34 +47,6 @@ impl Scrub {
         }
         terminal.status("scanning the stored state of all stacks for secrets");
         let execution = client.start(Machine::Scrub, &input).await?;
-        let response = client.follow(&execution).await?.output();
-        terminal.clear();
-
-        // A scrub that fails because of its findings, as with `--fail`, has its output in the details of the error.
-        let output_with_report = match &response {
-            Ok(output) => Some(output),
-            Err(error) => error.details.get("answer"),
-        };
-        if let Some(output_with_report) = output_with_report {
-            match brief_scrub_report(&client, output_with_report, config).await? {
-                Some(text) => terminal.print_prose(&text),
-                None => report(&client, Machine::Scrub, output_with_report, config, terminal).await?,
-            }
-        }
-        response.map(drop)
+        print_report(&client, Machine::Scrub, &execution, config, terminal).await?.map(drop)
     }
-}
-
-/// Returns the short text of the report, or `None` if the caller has to print the result with `report` instead. That is
-/// the case with `--json` or `--verbose`, if the output names no report, and if the report is missing or has the format
-/// of another version of cdkd.
-async fn brief_scrub_report(client: &Client, response: &Value, config: &Config) -> Result<Option<String>> {
-    if config.json || config.verbose {
-        return Ok(None);
-    }
-    let Some(key) = view::<OutputView>(response).report else { return Ok(None) };
-
-    let document = client.document(&key).await?.unwrap_or_default();
-    let document: Value = serde_json::from_slice(&document).unwrap_or_default();
-    Ok(ScrubReport::from_document(&document).map(|report| report.brief_text()))
 }

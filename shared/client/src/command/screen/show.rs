@@ -3,10 +3,12 @@
 //! The functions here return text, and the commands print it. A *run* is an execution of one of cdkd's state machines. Its name is a UUID,
 //! of which the screen shows the first eight characters.
 
+use cdkd_core::NextCommand;
 use cdkd_core::arn::Arn;
 use cdkd_core::assembly::manifests::automatic_output::is_automatic;
 use cdkd_core::input::execution::{Adoption, StartDeploy, StartDestroy};
 use cdkd_core::render::result::{ResultView, view};
+use cdkd_core::revision::retained::RetainedResource;
 use cdkd_core::run::documents::result::{Outcome, StackResult};
 use cdkd_core::run::rollback::way_back::WayBack;
 use cdkd_core::stack_plan::Counts;
@@ -68,7 +70,7 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
         result.stacks.iter().filter(|stack| stack.summary.outcome == Outcome::NotStarted).count();
     // After an early failure in a large app, most stacks have not started. They then share one line at the end.
     let are_not_started_only_counted = not_started_count > MAX_LISTED_STACKS;
-    for StackResult { summary, account, outputs, .. } in &result.stacks {
+    for StackResult { summary, account, outputs, retained, .. } in &result.stacks {
         let words = match summary.outcome {
             Outcome::NotStarted if are_not_started_only_counted => continue,
             Outcome::Failed if run.was_stopped => "stopped",
@@ -79,12 +81,29 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
         let account = account.as_ref().map_or_default(|account| format!("{account} "));
         lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
         lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
+        if !run.retains_all {
+            lines.extend(retained_lines(retained));
+        }
     }
     if are_not_started_only_counted {
         let words = terminal.paint_result(Color::Yellow, Outcome::NotStarted.in_words());
         lines.push(format!("{not_started_count} stacks: {words}\n"));
     }
     lines.concat()
+}
+
+/// Names the first resources that a run has left in AWS.
+fn retained_lines(retained: &[RetainedResource]) -> Vec<String> {
+    const MAX_LISTED: usize = 20;
+    let line = |resource: &RetainedResource| {
+        let text = format!("{}  {}  {}", resource.name(), resource.type_name, resource.physical_id);
+        format!("  retained {}\n", one_line(&text))
+    };
+    let mut lines: Vec<String> = retained.iter().take(MAX_LISTED).map(line).collect();
+    if retained.len() > MAX_LISTED {
+        lines.push(format!("  {} lists all retained resources\n", NextCommand::retained_resources()));
+    }
+    lines
 }
 
 /// Returns a line for each output. CDK's automatic outputs for cross-stack references are shown only with `--verbose`.
@@ -180,10 +199,11 @@ pub fn caller_name(caller: &str) -> &str {
     name.split_once('/').map_or(name, |(_, name)| name)
 }
 
-/// Returns the first eight characters of a run's name if it is a UUID, and any other name in full.
+/// Returns the first eight characters of a run's name if it is a UUID, and any other name in full. A schedule may join two
+/// UUIDs.
 pub fn short_run_id(run: &str) -> &str {
-    let is_uuid = run.len() == 36 && run.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
-    if is_uuid { run.split('-').next().unwrap_or(run) } else { run }
+    let is_uuid = |part: &str| part.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    if run.split('_').all(is_uuid) { run.split('-').next().unwrap_or(run) } else { run }
 }
 
 /// Replaces the run ids in a text by their first eight characters. Other UUIDs, such as those of KMS keys, stay whole.
@@ -223,6 +243,7 @@ pub struct RunRow {
     pub started: i64,
     pub ended: Option<i64>,
     pub input: Value,
+    pub is_rollback: bool,
     /// How it has ended: its outcome, or the name of its error.
     pub result: String,
 }
@@ -253,7 +274,11 @@ fn cells_of_run(row: &RunRow) -> Vec<String> {
     let operation = match row.machine.trim_start_matches("cdkd-") {
         "deploy" if deploy.options.dry_run => "plan",
         "deploy" if deploy.adopt == Some(Adoption::Stacks(true)) => "adopt",
-        "deploy" if deploy.rollback_to.is_some() => "roll back",
+        "deploy" if row.is_rollback => "roll back",
+        "deploy" if deploy.revert_id.is_some() => "revert",
+        "drift" if row.input["prepareRevert"] == true => "prepare a revert of",
+        "drift" if row.input["accept"] == true => "accept drift in",
+        "drift" => "check drift in",
         "destroy" if is_plan_of_destroy && destroy.retain_all => "plan to stop managing",
         "destroy" if is_plan_of_destroy => "plan to destroy",
         "destroy" if destroy.retain_all => "stop managing",
@@ -298,6 +323,10 @@ pub fn status_in_words(in_json: &str) -> &str {
         "in work" | "at work" => "in progress",
         "rolledBack" => "rolled back",
         "notStarted" => "not started",
+        "same" => "no drift",
+        "changed" => "drift found",
+        "cleaned" => "secrets removed",
+        "found" | "left" => "secrets found",
         "inUse" => "in use",
         "noHash" => "no hash",
         "ABORTED" => "stopped",

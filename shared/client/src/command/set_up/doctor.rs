@@ -98,13 +98,14 @@ async fn check_installation(
     installation: &Installation,
     terminal: &Terminal,
 ) -> Vec<Finding> {
-    let (storage, alarms, expired, lost, twins, last_scrub, why_index_queue_is_unread, role) = futures::join!(
+    let (storage, alarms, expired, lost, twins, last_scrub, leaks, why_index_queue_is_unread, role) = futures::join!(
         check_storage(client),
         check_alarms(client),
         client.expired_stacks(now().as_millis()),
         client.lost_records(),
         check_twins(client),
         check_last_scrub(client),
+        client.unrotated_secrets(),
         client.why_index_queue_is_unread(),
         check_execution_role(client, installation),
     );
@@ -126,6 +127,10 @@ async fn check_installation(
     findings.extend(twins);
     findings.extend(or_default_with_note(last_scrub, "failed scans for secrets", terminal));
 
+    for leak in or_default_with_note(leaks, "leaked secrets", terminal) {
+        let delivery = format!("{} names the resources that then need the new value", NextCommand::scrub());
+        findings.push(Finding::problem(format!("{}: rotate it; {delivery}", one_line(&leak.describe()))));
+    }
     findings.extend(or_default_with_note(role, "restrictions of `cdk bootstrap`", terminal));
 
     let queue_problem = or_default_with_note(

@@ -145,6 +145,17 @@ impl DeployInput {
                 .hint("add `\"redeploy\": true`, and leave out `assembly`"));
         }
 
+        let only_redeploys = self.source == AssemblySource::Records
+            && self.parameters == StackValues::default()
+            && self.forget.is_empty()
+            && self.recreate.is_empty();
+        if self.revert_id.is_some() && !only_redeploys {
+            return refuse_deploy(
+                "`revertId`, which goes only with `redeploy`",
+                "leave out `assembly`, `parameters`, `forget` and `recreate`",
+            );
+        }
+
         let is_upload = matches!(self.source, AssemblySource::Upload(_));
         if self.import_only && (!is_upload || self.resources_to_import == StackValues::default()) {
             return refuse_deploy("`importOnly` without `assembly` and resources in `adopt`", "add them");

@@ -1,6 +1,8 @@
 //! Checks the inputs of `cdkd-scrub` and `cdkd-drift`, which both select among deployed stacks. Start at
 //! [`ScrubInput::parse`] or [`DriftInput::parse`].
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::{parse_region, stack_names};
@@ -24,9 +26,13 @@ pub struct ScrubInput {
 pub struct DriftInput {
     /// The stacks to check. An empty list stands for all.
     pub selection: selection::Selection,
-    /// Whether the drifted properties are marked in the records, so that the next deploy reverts them. To *accept*
-    /// drift means to record it, not to keep it.
+    /// By stack, the only resources to check.
+    pub resources: BTreeMap<String, Vec<String>>,
+    /// Whether the drifted properties are marked in the records, so that a deploy reverts them. To *accept* drift means
+    /// to record it, not to keep it.
     pub accept: bool,
+    /// Whether these marks hold only for the redeploy that names this check.
+    pub prepares_revert: bool,
     /// Whether the run fails if anything has changed.
     pub fail: bool,
 }
@@ -46,8 +52,21 @@ impl ScrubInput {
 impl DriftInput {
     /// Parses an execution's input. A schedule passes an empty one.
     pub fn parse(input: &Value) -> Result<Self> {
-        let StartDrift { stacks, region, accept, fail, .. } = read(input, &forms::DRIFT)?;
-        Ok(Self { selection: parse_deployed_stacks(&forms::DRIFT, stacks, region.as_deref())?, accept, fail })
+        let form = &forms::DRIFT;
+        let StartDrift { stacks, region, resources, accept, prepare_revert, fail, .. } = read(input, form)?;
+        if resources.iter().any(|(stack, names)| !stacks.contains(stack) || names.is_empty()) {
+            return Err(form.wrong_field("resources", "lists that are not empty, for names in `stacks`"));
+        }
+        if prepare_revert && (accept || stacks.is_empty()) {
+            return Err(form.wrong_field("prepareRevert", "given with `stacks`, and without `accept`"));
+        }
+        Ok(Self {
+            selection: parse_deployed_stacks(form, stacks, region.as_deref())?,
+            resources,
+            accept: accept || prepare_revert,
+            prepares_revert: prepare_revert,
+            fail,
+        })
     }
 }
 

@@ -76,6 +76,7 @@ impl Deploy<'_> {
             body,
             placeholders,
             new_ids: dependencies.iter().filter_map(|id| self.generated_id_if_new(id)).collect(),
+            held_ids: dependencies.iter().filter_map(|id| self.id_if_held(id)).collect(),
             dependencies,
             deletion_policy: resource.deletion_policy,
             update_replace_policy: resource.update_replace_policy,
@@ -89,6 +90,11 @@ impl Deploy<'_> {
             was_deployed_before,
             used_attributes: self.used_attributes(step),
         }))
+    }
+
+    fn id_if_held(&self, address: &ResourceAddress) -> Option<PhysicalId> {
+        let step = self.plan.step(address).ok().filter(|step| self.plan.spared_leftovers.is_held(step))?;
+        Some(step.before.as_ref()?.id().to_owned())
     }
 
     /// Whether the resource of a step is in the CloudFormation stack that cdkd adopts, or has adopted.

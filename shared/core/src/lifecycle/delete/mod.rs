@@ -25,6 +25,8 @@ use crate::error::Result;
 use crate::protocol::call::Request;
 use crate::protocol::recorded::RecordedResource;
 use crate::provider::{Subject, choose};
+use crate::resource_types::is_part;
+use crate::revision::retained::RetainedResource;
 use crate::run::documents::done::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
@@ -221,6 +223,16 @@ impl Engine<'_> {
                 // An *incomplete* resource may be only partly written, such as an `AWS::IAM::Policy` that has reached
                 // one of its two roles. Its physical id may not name this part, so a warning does.
                 self.warn_that_it_stays(recorded, physical, "its removal policy retains it");
+            }
+            // A custom resource has nothing that could be looked up, and each deploy may retain a Lambda version.
+            if !schema::is_custom(state.type_name()) && !is_part(state.type_name()) {
+                let resource = RetainedResource {
+                    logical_id: logical_id.clone(),
+                    path: None,
+                    type_name: physical.type_name.clone(),
+                    physical_id: state.id().to_owned(),
+                };
+                self.host.note_retained(resource, &physical.identifier).await?;
             }
             return Ok(self.change_record(request.then).await?.did(Work::Retain));
         }

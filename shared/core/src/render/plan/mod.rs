@@ -13,7 +13,7 @@ mod new_stack;
 mod page;
 pub(crate) mod permission;
 mod possible_secrets;
-mod readable;
+pub(super) mod readable;
 mod summary;
 mod text;
 mod without_moves;

@@ -56,6 +56,12 @@ fn split_differences(plan: &mut StackView) {
     }
 }
 
+/// Splits one difference as a plan does.
+pub(in crate::render) fn split(difference: &Difference) -> Vec<Difference> {
+    let leaves: Vec<Difference> = split_user_data(difference).iter().flat_map(split_json_text).collect();
+    leaves.iter().flat_map(split_by_key).collect()
+}
+
 /// Shows the expiry of the stack as dates. The setting `Expires` has only the flags `yes` and `later`, for programs, so
 /// it is replaced with `plan.expiry`, which has the dates.
 fn show_dates(plan: &mut StackView) {

@@ -107,7 +107,7 @@ impl Confirmation {
 }
 
 /// Returns the folder of the log. It cannot collide with a stack, because no stack name begins with `_`.
-fn folder(prefix: &str) -> String {
+pub(super) fn folder(prefix: &str) -> String {
     format!("{}_log/", listed_folder(prefix))
 }
 

@@ -10,9 +10,11 @@
 //! Start at [`Log::from_object_keys`].
 //!
 //! - `keys` has the forms of the object keys, and explains *completion markers* and *confirmations*.
+//! - `removals` has the entries of the stacks that are gone.
 //! - `retention` decides what can be deleted.
 
 mod keys;
+mod removals;
 mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use self::keys::{Confirmation, parse_completion_marker};
 pub use self::keys::{LogKey, completion_marker, confirmation_key, listed_folder, owner_of};
+pub use self::removals::{Removal, RemovalKey, RemovalKind};
 pub use self::retention::Obsolete;
 use super::history::{self, EntryKey, Histories, RunKind};
 use crate::name::RecordKey;
@@ -113,6 +116,8 @@ pub struct Log {
     /// The last run comes first.
     pub runs: Vec<LoggedRun>,
     pub histories: Histories,
+    /// The removals of stacks by their object keys, and so the oldest first.
+    pub removals: BTreeMap<String, RemovalKey>,
     /// The keys of the [completion markers](completion_marker), by the names of their runs and their times.
     completions: BTreeMap<(String, Timestamp), String>,
     /// The oldest comes first.
@@ -127,7 +132,11 @@ impl Log {
         let mut runs = RunsByTimeAndName::new();
         let mut completions = BTreeMap::new();
         let mut confirmations = Vec::new();
+        let mut removals = BTreeMap::new();
         for object_key in object_keys {
+            if let Some(removal) = RemovalKey::parse(object_key, prefix) {
+                removals.insert(object_key.to_owned(), removal);
+            }
             if let Some(confirmation) = Confirmation::parse(object_key, prefix) {
                 confirmations.push(confirmation);
             }
@@ -141,7 +150,7 @@ impl Log {
         add_changed_stacks(&mut runs, &histories, prefix);
 
         confirmations.sort_by_key(|confirmation| confirmation.run.at);
-        Self { runs: runs.into_values().rev().collect(), histories, completions, confirmations }
+        Self { runs: runs.into_values().rev().collect(), histories, removals, completions, confirmations }
     }
 
     /// Returns the [confirmations](Confirmation) between two runs. For each set of stacks, only the first is returned.

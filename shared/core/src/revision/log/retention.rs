@@ -22,6 +22,9 @@ impl Log {
         let mut log_object_keys = self.obsolete_summaries(&targets, &self.horizons(&is_deployed), now);
         log_object_keys.extend(self.obsolete_completion_markers(now));
         log_object_keys.extend(self.needless_confirmations());
+        let old_removals =
+            self.removals.iter().filter(|(_, removal)| now.since(removal.at) >= MIN_SUMMARY_RETENTION);
+        log_object_keys.extend(old_removals.map(|(object_key, _)| object_key.as_str()));
         Obsolete { histories, log_object_keys }
     }
 
@@ -199,6 +202,6 @@ impl Horizons<'_> {
 pub struct Obsolete<'l> {
     /// The destroyed stacks whose histories and saved templates can be deleted.
     pub histories: Vec<&'l RecordKey>,
-    /// The keys of summaries, of completion markers and of confirmations.
+    /// The keys of summaries, completion markers, confirmations and removals.
     pub log_object_keys: Vec<&'l str>,
 }

@@ -9,7 +9,9 @@ use serde_json::{Map, Value};
 use super::destroy_outlook::DestroyOutlook;
 use super::plan::PlanDocument;
 use crate::error::Cause;
+use crate::input::options::is_default;
 use crate::name::{RecordKey, Region, StackName};
+use crate::revision::retained::RetainedResource;
 use crate::run::documents::done::DoneStep;
 use crate::run::{Run, document};
 use crate::stack_plan::Counts;
@@ -117,6 +119,9 @@ pub struct StackReport {
     /// The resources on which AWS still works (requirement P31).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settling: Vec<String>,
+    /// The resources that have left the stack and stay in AWS.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained: Vec<RetainedResource>,
     pub steps: Vec<DoneStep>,
     /// The steps that failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -125,12 +130,31 @@ pub struct StackReport {
     pub error: Option<Cause>,
 }
 
+/// A stack in the output of an execution.
+#[serde_with::apply(_ => #[serde(default, skip_serializing_if = "is_default")])]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StackResponse {
+    #[serde_with(skip_apply)]
+    #[serde(flatten)]
+    pub summary: StackSummary,
+    pub outputs: Map<String, Value>,
+    pub retained: Vec<RetainedResource>,
+    /// How many outputs and retained resources only `result.json` has, because they do not fit or may be secrets.
+    pub omitted: usize,
+}
+
+impl From<StackSummary> for StackResponse {
+    fn from(summary: StackSummary) -> Self {
+        Self { summary, outputs: Map::new(), retained: Vec::new(), omitted: 0 }
+    }
+}
+
 /// The output of an execution that succeeded.
 #[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ExecutionOutput {
     pub outcome: Outcome,
-    pub stacks: Vec<StackSummary>,
+    pub stacks: Vec<StackResponse>,
     pub notices: Vec<String>,
     pub warnings: Vec<String>,
     /// The key of `result.json` in the runs bucket.
@@ -194,6 +218,8 @@ pub struct StackResult {
     /// See [`StackReport::settling`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settling: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained: Vec<RetainedResource>,
     /// The steps of the stack's report. It is `None` if the stack has no report.
     pub steps: Option<Vec<DoneStep>>,
     /// The steps that failed.
@@ -206,7 +232,17 @@ impl StackResult {
     pub fn new(summary: StackSummary, report: Option<StackReport>) -> Self {
         let has_report = report.is_some();
         // The warnings of all stacks are collected in `RunResult::warnings` instead.
-        let StackReport { outputs, settling, steps, failed, error, warnings: _ } = report.unwrap_or_default();
-        Self { summary, account: None, outputs, settling, steps: has_report.then_some(steps), failed, error }
+        let StackReport { outputs, settling, retained, steps, failed, error, warnings: _ } =
+            report.unwrap_or_default();
+        Self {
+            summary,
+            account: None,
+            outputs,
+            settling,
+            retained,
+            steps: has_report.then_some(steps),
+            failed,
+            error,
+        }
     }
 }

@@ -40,8 +40,6 @@ pub struct PreparedStack {
     pub held_by_leftovers: BTreeSet<String>,
     #[serde(default, rename = "heldByReaders", skip_serializing_if = "HeldByReaders::is_empty")]
     pub held_by_readers: HeldByReaders,
-    #[serde(default, rename = "secretOutputs", skip_serializing_if = "Vec::is_empty")]
-    pub secret_outputs: Vec<String>,
     /// The exports that have left the template but stay for their importers. Each maps to its importing stacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retire: BTreeMap<ExportName, Vec<String>>,

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::secret_outputs::SecretReads;
 use super::{Member, RunStacks};
 use crate::address::StackPath;
 use crate::assembly::SelectedStack;
@@ -35,9 +36,11 @@ impl StackSettings<'_> {
     pub fn configs(&self, run: &Run) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
         let mut configs = Vec::new();
         let mut templates_to_write = Vec::new();
+        let secret_reads = SecretReads::find(&self.stacks.selection.stacks);
 
         for stack in &self.stacks.selection.stacks {
             let mut config = self.config(stack);
+            config.secret_outputs = secret_reads.outputs_of(stack);
             if !self.input.options.publish_only {
                 let mut templates = vec![(StackPath::ROOT, stack.template.clone())];
                 templates.extend(
@@ -170,6 +173,7 @@ impl StackSettings<'_> {
     fn apply_input(&self, stack: &SelectedStack, member: Option<&Member>, config: &mut StackConfig) {
         let input = self.input;
 
+        config.revert_id.clone_from(&input.revert_id);
         config.existing = input.resources_to_import.resources_for(stack.names());
         // `existing` has the resources to import. In a rollback, the resources that the input names are already in
         // `retained`, from where the rollback reuses them. So they must not be imported as well.

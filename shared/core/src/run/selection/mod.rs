@@ -25,6 +25,7 @@ mod leaving;
 mod members;
 mod pruned;
 pub(crate) mod pruning;
+mod secret_outputs;
 #[cfg(test)]
 mod tests;
 

@@ -53,17 +53,6 @@ impl StackInputs {
         self.documents.iter().map(|(path, body)| (path, body.as_slice()))
     }
 
-    /// Returns the templates of the stack and of its nested stacks.
-    pub(super) fn templates(&self) -> Vec<&Template> {
-        let mut templates = vec![&self.template];
-        let mut to_visit = Vec::from_iter(self.nested.values());
-        while let Some(nested) = to_visit.pop() {
-            templates.push(&nested.template);
-            to_visit.extend(nested.nested.values());
-        }
-        templates
-    }
-
     /// Whether a parameter may get its previous value from the record, so that the caller has to read the record for
     /// `bind`.
     pub fn needs_record(&self) -> bool {

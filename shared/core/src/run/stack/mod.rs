@@ -12,7 +12,6 @@ mod planning;
 pub mod redeploy;
 pub mod references;
 pub mod role;
-pub mod secret_outputs;
 mod unknown_values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +38,9 @@ use crate::run::stack::references::retired_exports::without_retired;
 use crate::stack_plan;
 use crate::stack_plan::removal::leftovers::HeldByReaders;
 use crate::stack_plan::restored_response::RestoredResponses;
+use crate::state::stack_records::{StackRecords, Write};
 use crate::state::tree::NESTED;
+use crate::state::tree::{extract, merge};
 use crate::state::{ProxySettings, Record};
 use crate::template::{StackTree, Template, TemplateReads, ValueSources};
 use crate::timestamp::Timestamp;
@@ -51,6 +52,28 @@ pub struct FoundRecords {
     pub root: Option<Record>,
     /// The records of nested stacks, by their paths.
     pub nested: BTreeMap<StackPath, Record>,
+}
+
+impl FoundRecords {
+    /// Changes the records as if they were saved and read again. `change` returns whether it has changed anything.
+    pub(crate) fn change(&mut self, key: &RecordKey, change: impl FnOnce(&mut Record) -> bool) {
+        let Some(root) = &self.root else { return };
+        let mut changed = root.clone();
+        if !change(&mut changed) {
+            return;
+        }
+
+        let mut stored = self.nested.clone();
+        stored.insert(StackPath::ROOT, extract(root, &StackPath::ROOT, root.clone()));
+        let mut records = StackRecords::new(key, stored);
+        records.record = changed;
+        let rewrites_all = false;
+        for Write { path, record } in records.writes(rewrites_all) {
+            records.note_written(&path, record);
+        }
+        self.nested = records.all_stored().clone();
+        self.root = self.nested.remove(&StackPath::ROOT).map(|root| merge(root, &self.nested));
+    }
 }
 
 /// The templates and settings of the last deploy (its *revision*), as far as a plan needs them. It is empty if the
@@ -136,8 +159,6 @@ pub struct UnplannedStack {
     /// a digest that identifies the physical resource.
     pub held_by_leftovers: BTreeSet<String>,
     pub held_by_readers: HeldByReaders,
-    /// The outputs that other stacks of the run use as secrets.
-    pub secret_outputs: Vec<String>,
     /// Whether the run only removes resources from the record, and leaves them in AWS.
     pub only_forgets: bool,
     /// Whether the run only adds existing resources to the record, and changes nothing in AWS.
@@ -198,7 +219,6 @@ impl UnplannedStack {
             allowed_leftovers: Vec::new(),
             held_by_leftovers: BTreeSet::new(),
             held_by_readers: HeldByReaders::default(),
-            secret_outputs: Vec::new(),
             only_forgets: false,
             only_imports: false,
             exports_to_retire: BTreeMap::new(),

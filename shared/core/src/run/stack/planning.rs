@@ -93,7 +93,7 @@ impl UnplannedStack {
 
         self.warn_of_uncertainties(tree, &mut plan)?;
         plan.imports = imported.clone();
-        plan.secret_outputs.clone_from(&self.secret_outputs);
+        plan.secret_outputs.clone_from(&self.stack.inputs.config.secret_outputs.names);
         plan.restored_responses.clone_from(&self.restored_responses);
         plan.stored_templates.clone_from(&self.deployed.unchanged_paths);
 

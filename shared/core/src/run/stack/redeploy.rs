@@ -64,6 +64,19 @@ pub fn check_expected_revision(key: &RecordKey, config: &StackConfig, record: Op
     Err(changed_meanwhile_error(key))
 }
 
+/// Refuses a revert whose marks another run has withdrawn, because it would report a success without reverting anything.
+///
+/// # Errors
+/// Returns `PlanOutdated`.
+pub fn check_prepared_revert(key: &RecordKey, config: &StackConfig, record: Option<&Record>) -> Result<()> {
+    let prepared = record.and_then(|record| Some(record.deploy()?.revert?.id));
+    if config.revert_id.is_none() || config.revert_id == prepared {
+        return Ok(());
+    }
+    let message = format!("another run has worked on {key} since this revert was prepared");
+    Err(Error::new(Code::PlanOutdated, message).hint("revert the drift again"))
+}
+
 fn changed_meanwhile_error(key: &RecordKey) -> Error {
     let message = format!("another deploy changed {key} while this one was starting");
     with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key)
@@ -85,7 +98,7 @@ impl UnplannedStack {
             && config.parameters.run.is_empty()
             && !self.only_forgets
             && self.recreate.is_empty()
-            && self.record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
+            && self.record.deploy().is_some_and(|deploy| deploy.has_drift_to_revert())
     }
 
     /// Refuses a revert that would change more than what has drifted, and what follows from that.

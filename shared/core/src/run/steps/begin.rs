@@ -1,15 +1,33 @@
-//! Decides what a run first writes into the state record of a stack that was never deployed.
+//! Decides what a run writes into the state record of a stack before it plans.
 //!
 //! A first deploy may fail at any point, so its record has to show early that the stack is cdkd's, and which app owns
 //! it. Any step may be the first to save the record. So these functions are called from several places, such as the
 //! stack's session in `shared/aws`, the `resolve` function and the `provision` function.
 
 use crate::address::StackPath;
+use crate::provider::exposed_attributes::used_as_secret;
 use crate::run::documents::config::StackConfig;
 use crate::run::stack::note_deploy;
 use crate::state::Deploy;
 use crate::state::stack_records::StackRecords;
+use crate::state::{Change, Record};
 use crate::timestamp::Timestamp;
+
+/// Withdraws a revert that is not this run's own, and notes the attributes that other stacks of the run use as secrets,
+/// which the recovery then conceals. Returns the changes that it has made to resources, or `None` if the record stays as
+/// it is. A destroy has no `config`.
+pub fn prepare_record(record: &mut Record, config: Option<&StackConfig>) -> Option<Vec<Change>> {
+    let is_revert = config.is_some_and(|config| config.revert_id.is_some());
+    let mut changes = if is_revert { None } else { record.withdraw_revert() };
+
+    for (address, attribute) in config.iter().flat_map(|config| &config.secret_outputs.attributes) {
+        if let Some(state) = used_as_secret(record, address, attribute) {
+            record.put_resource(address, state.clone());
+            changes.get_or_insert_default().push(Change::Put { address: address.clone(), state });
+        }
+    }
+    changes
+}
 
 /// Adds the `deploy` section, which marks a record as cdkd's, if the stack has no stored record yet, but has resources
 /// from its journal or from a move. A stored record with resources and without that section counts as deployed by

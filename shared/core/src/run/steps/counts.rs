@@ -4,9 +4,12 @@
 //! the state record after the deploy is compared with the state before each step.
 
 use crate::provider::identifiers;
+use crate::revision::retained::RetainedResource;
 use crate::run::documents::done::{DoneStep, Work};
+use crate::stack_plan::deleted_with_parent;
 use crate::stack_plan::{Counts, Operation, Plan, Step};
 use crate::state::Record;
+use crate::state::tree::NESTED;
 
 impl Plan {
     /// Counts the operations that took place. `record` is the record after the deploy, and `done_steps` has the reports
@@ -20,6 +23,32 @@ impl Plan {
         let deleted = finished_deletes.map(|step| (step, Some(actual_delete(step, done_steps))));
 
         self.count(applied.chain(deleted))
+    }
+
+    /// Returns the resources that have left the record and stay in AWS, without their construct paths.
+    pub fn retained_after(&self, record: &Record, done_steps: &[DoneStep]) -> Vec<RetainedResource> {
+        let pending_deletes = record.pending_deletes();
+        let deleted_with_parent = deleted_with_parent(self.steps());
+
+        let mut retained = Vec::new();
+        for step in self.steps().filter(|step| step.may_remove_resource() && !step.has_moved_away()) {
+            let Some(state) = &step.before else { continue };
+            let stays = step.retains() || actual_delete(step, done_steps) == Operation::Retain;
+            let is_gone = deleted_with_parent.iter().any(|(part, _)| part.id == step.id);
+            if stays
+                && !is_gone
+                && state.type_name() != NESTED
+                && !step.is_on_record(record, &pending_deletes)
+            {
+                retained.push(RetainedResource {
+                    logical_id: step.address.clone(),
+                    path: None,
+                    type_name: state.type_name().to_owned(),
+                    physical_id: state.id().to_owned(),
+                });
+            }
+        }
+        retained
     }
 
     /// Returns a warning for each resource that has left the record and stays in AWS, unless one of the `done_steps`

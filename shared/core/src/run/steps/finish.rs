@@ -9,16 +9,30 @@ use serde_json::{Map, Value, json};
 
 pub use crate::compatibility::finish::{Outcome, StackReport, StackResult, StackSummary};
 use crate::error::{Cause, Error};
+use crate::json::strings;
 use crate::run::documents::config::RunConfig;
 use crate::run::documents::first_items;
+use crate::run::documents::result::StackResponse;
 use crate::run::documents::result::{ExecutionOutput, RunResult};
 use crate::run::{Document, Run, RunOperation};
+use crate::secrets::dynamic_reference::HEAD;
+use crate::stack_plan::live::shown::plain_credentials;
+use crate::value::MASK;
 
 /// The name of the page that shows when the run did what.
 pub const TIMELINE: &str = "timeline.html";
 
 /// The number of characters that the cause of a failed execution may have (Step Functions, `Fail` state).
 pub const MAX_CAUSE_LENGTH: usize = 32_768;
+
+/// The size up to which the stacks of a response get their outputs. A state of Step Functions has at most 256 KB.
+const MAX_BYTES_WITH_OUTPUTS: usize = 64_000;
+
+/// Whether an output has a reference or a mask, or is a plain text under a name such as `AdminPassword`.
+fn is_secret_output(name: &str, value: &Value) -> bool {
+    strings(value).any(|text| text.contains(HEAD) || text.contains(MASK))
+        || !plain_credentials(&json!({ name: value })).is_empty()
+}
 
 /// How a run ended: the summary of each stack, and its report if there is one.
 pub struct Ending<'a> {
@@ -37,7 +51,7 @@ impl Ending<'_> {
         let has_failed = false;
         let response = ExecutionOutput {
             outcome: outcome(self.run.operation, &self.summaries(), has_failed),
-            stacks: self.summaries(),
+            stacks: self.stacks_of_response(),
             notices: first_items(&notices),
             warnings: first_items(&warnings),
             result: self.run.document_key(RunResult::NAME),
@@ -77,6 +91,35 @@ impl Ending<'_> {
             cdkd_version: Some(self.cdkd_version.to_owned()),
             error,
         }
+    }
+
+    /// Returns the summaries, with as many outputs and retained resources as fit. Step Functions keeps the response for
+    /// 90 days, and no scrub can change it, so it gets nothing that may be a secret.
+    fn stacks_of_response(&self) -> Vec<StackResponse> {
+        let mut room = MAX_BYTES_WITH_OUTPUTS.saturating_sub(json!(self.summaries()).to_string().len());
+        let mut fits =
+            |item: Value| room.checked_sub(item.to_string().len()).map(|left| room = left).is_some();
+
+        let mut stacks = Vec::new();
+        for (summary, report) in &self.stacks {
+            let mut stack = StackResponse::from(summary.clone());
+            for (name, value) in report.iter().filter_map(|report| report.outputs.as_ref()).flatten() {
+                if !is_secret_output(name, value) && fits(json!({ name: value })) {
+                    stack.outputs.insert(name.clone(), value.clone());
+                } else {
+                    stack.omitted += 1;
+                }
+            }
+            for resource in report.iter().flat_map(|report| &report.retained) {
+                if fits(json!(resource)) {
+                    stack.retained.push(resource.clone());
+                } else {
+                    stack.omitted += 1;
+                }
+            }
+            stacks.push(stack);
+        }
+        stacks
     }
 
     fn summaries(&self) -> Vec<StackSummary> {

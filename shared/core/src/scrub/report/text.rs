@@ -79,6 +79,9 @@ impl Report {
             number => format!("{} in cdkd's own files.", Self::summary(number)),
         };
         wrap(out, 0, &heading);
+        for leak in &self.unrotated {
+            wrap(out, 0, &format!("{}.", leak.describe()));
+        }
         if let Some(command) = self.command_after_rotation() {
             wrap(
                 out,
@@ -88,7 +91,7 @@ impl Report {
                      values with {command}."
                 ),
             );
-        } else if !secrets.is_empty() {
+        } else if !secrets.is_empty() || !self.unrotated.is_empty() {
             wrap(out, 0, "Rotate each secret that has not been rotated yet.");
         }
     }

@@ -14,6 +14,8 @@ use crate::resource_types::is_list_of_settings;
 use crate::schema::properties::document_on_path;
 use crate::schema::{TypeSchema, has_secret_word};
 use crate::secrets::dynamic_reference::HEAD;
+use crate::secrets::used_attribute::secret_properties;
+use crate::value::MASK;
 
 /// What stands in the place of a text that may be a secret.
 pub const HIDDEN: &str = "(not shown)";
@@ -60,6 +62,17 @@ pub fn shown(
         Value::String(text) if is_secret(path) || may_be_secret(schema, path, text) => HIDDEN.into(),
         other => other.clone(),
     }
+}
+
+/// Returns the texts that an app has written into properties for secrets, such as the variable `DB_PASSWORD`. References,
+/// masks and names of other values such as `${Db.Arn}` do not count.
+pub(crate) fn plain_credentials(properties: &Value) -> Vec<String> {
+    let texts = secret_properties(properties).into_iter().filter_map(Value::as_str);
+    let is_plain = |text: &&str| {
+        let stands_for_other_value = [HEAD, MASK, "${"].iter().any(|sign| text.contains(sign));
+        !text.is_empty() && !stands_for_other_value && !is_harmless(text) && !is_switch_or_small_number(text)
+    };
+    texts.filter(is_plain).map(str::to_owned).collect()
 }
 
 /// Whether a text has the form of something that is no secret: an ARN, an IP address or an id of AWS.

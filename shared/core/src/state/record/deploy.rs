@@ -9,6 +9,7 @@ use crate::digest::Digest;
 use crate::input::commit::Commit;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RoleArn;
+use crate::state::PreparedRevert;
 use crate::state::field::{Object, or_default};
 use crate::timestamp::Timestamp;
 
@@ -64,6 +65,8 @@ pub struct Deploy {
     /// values of the template again.
     #[serde(rename = "acceptedChanges")]
     pub has_accepted_changes: bool,
+    /// The drift that is marked only for one redeploy, with the states that the resources had before.
+    pub revert: Option<PreparedRevert>,
     /// The generated names of resources that were deleted by hand, as `{logical id: {type: name}}`. The next deploy reuses them.
     /// A name from the template has the key `given` instead of the type.
     pub former_names: Map<String, Value>,
@@ -87,6 +90,11 @@ pub struct Deploy {
 }
 
 impl Deploy {
+    /// Whether the record has drift that a deploy is to revert.
+    pub const fn has_drift_to_revert(&self) -> bool {
+        self.has_accepted_changes || self.revert.is_some()
+    }
+
     /// Returns when the stack expires.
     pub fn expiry(&self) -> Option<Timestamp> {
         self.expires_at.map(Timestamp::from_millis)

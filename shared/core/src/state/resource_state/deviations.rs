@@ -60,6 +60,13 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.changed_by_hand.set_items(all_names));
     }
 
+    /// Forgets the drift that an `earlier` state of the resource does not have.
+    pub(crate) fn keep_changed_by_hand_of(&mut self, earlier: &Self) {
+        let is_earlier = |name: &&str| earlier.changed_by_hand().any(|other| other == *name);
+        let names: BTreeSet<String> = self.changed_by_hand().filter(is_earlier).map(str::to_owned).collect();
+        self.change_cdkd_metadata(|cdkd| cdkd.changed_by_hand.set_items(names));
+    }
+
     /// Notes the properties that a failed update may have changed, so that the next deploy sets them again. `intended_state` is the
     /// state that the update should have produced, and `call` is its client token.
     pub fn note_failed_update(&mut self, intended_state: &ResourceState, call: &str) {

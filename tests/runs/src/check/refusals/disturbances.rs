@@ -1,7 +1,10 @@
 //! Decides whether an injected fault or an overlapping run explains the error of a run. Such an error is no needless
 //! refusal, so the parent module asks here before it looks for a reason in the app.
 
+use cdkd_core::arn::execution_name;
+
 use super::Scene;
+use crate::app::StackName;
 use crate::aws::cloud::Operation;
 use crate::aws::faults::{Incident, MESSAGE, Mishap, Target};
 use crate::run::{Failure, Run};
@@ -35,15 +38,44 @@ impl Scene<'_> {
         is_named && self.faults.iter().any(|fault| fault.is_lasting() || fault.target != Target::Resource)
     }
 
-    /// Whether an overlapping run may have caused an error. The checker cannot know in which state the first run found
-    /// the stacks.
+    /// Whether the second run explains the error of the first. The checker cannot know in which state the first has found
+    /// the stacks that the second changes. So it accepts the errors that depend on the state of these stacks, and no others.
     pub(super) fn is_caused_by_other_run(&self, failure: &Failure) -> bool {
-        let is_from_aws =
-            ["ProvisioningFailed", "AccessDenied", "ServiceUnavailable", "Throttled", "Unexpected"]
-                .contains(&failure.code.as_str());
-        let has_refusal = self.changes.iter().any(|change| change.result.is_err());
+        let [run, other] = self.runs else { return false };
+        let stacks_of = |run: &Run| &self.checker.members(run) | &run.outcomes.keys().copied().collect();
+        let (own, others) = (stacks_of(run), stacks_of(other));
+        let shares_stack = !own.is_disjoint(&others);
+        let names_its_stack = others.iter().any(|stack| failure.message.contains(&stack.to_string()));
+        let has_been_at_work =
+            other.is_stopped || other.outcomes.values().any(|outcome| outcome != "unchanged");
 
-        self.runs.len() > 1 && (!is_from_aws || has_refusal || self.has_other_run_taken_name(failure))
+        match failure.code.as_str() {
+            "StackLocked" | "Superseded" => {
+                shares_stack || failure.message.contains(execution_name(&other.execution))
+            }
+            _ if !has_been_at_work => false,
+            "StackNotFound" => own.iter().any(|stack| other.intent.removes(*stack)),
+            "PlanOutdated"
+            | "StackHasActiveImportsError"
+            | "ExportNameTakenError"
+            | "OutputNotFound"
+            | "CannotMove" => shares_stack || names_its_stack,
+            "ExportNotFound" => others.iter().any(|stack| self.has_changed_exports(*stack, other)),
+            "ApprovalRequired"
+            | "CannotRollBack"
+            | "DataLossRefused"
+            | "RefusedByRule"
+            | "RevisionMismatch"
+            | "TerminationProtected" => shares_stack,
+            "ProvisioningFailed" => self.has_other_run_taken_name(failure),
+            _ => false,
+        }
+    }
+
+    /// Whether a stack has lacked an export for some time: it has lost or gained one, or a failed run has withdrawn it meanwhile.
+    fn has_changed_exports(&self, stack: StackName, run: &Run) -> bool {
+        let (before, after) = (&self.before.stack(stack).exports, &self.after.stack(stack).exports);
+        before != after || !before.is_empty() && !run.has_succeeded()
     }
 
     /// Whether the second run has created the resource whose name the first has found taken, before it sent a request.

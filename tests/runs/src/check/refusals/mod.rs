@@ -250,10 +250,6 @@ impl<'a> PlannedStacks<'a> {
             }
             "DeployedByCloudFormation" => self.any_stack(|name| self.seen(name).is_in_cloudformation),
             "UnsupportedStateVersion" => self.any_stack(|name| self.seen(name).is_of_newer_tool),
-            // The first try of a destroy has removed what a killed run had left of a stack that it never created.
-            "StackNotFound" if intent.command == Command::Destroy && self.scene.has_faults() => {
-                self.any_stack(|name| !self.seen(name).has_record)
-            }
             "StackNotFound" | "RevisionMismatch" => {
                 let is_switched_off = |name: &StackName| {
                     self.seen(*name).ids.contains_key(OPTIONAL) && self.condition_may_be(*name, false)

@@ -120,7 +120,12 @@ impl Engine<'_> {
         let (up_to_date, outdated): (Vec<_>, Vec<_>) =
             existing.iter().partition(|physical| is_up_to_date(physical));
 
-        let parts_to_change = plan_part_changes(&wanted, &existing, &up_to_date);
+        let mut parts_to_change = plan_part_changes(&wanted, &existing, &up_to_date);
+        // A replaced queue that stays for a reader keeps its policy. The part stays on record, so a rollback updates it.
+        let is_held = |part: &PhysicalResource| {
+            part.identifier.split('|').any(|id| target.held_ids.iter().any(|held| held.as_str() == id))
+        };
+        parts_to_change.retain(|change| !matches!(change, PartChange::Delete(part) if is_held(part)));
         for part in outdated {
             next_state.set_stale(&part.identifier);
         }

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::stack::{GivenParameters, StackConfig, Templates};
+pub use self::stack::{GivenParameters, SecretOutputs, StackConfig, Templates};
 pub use self::task::{DeployTask, DestroyTask, ResourceRequests};
 use crate::assembly::input::Claims;
 use crate::assembly::stacks::stages::{self, StackInStage};
@@ -26,6 +26,7 @@ use crate::graph::reachable;
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::edges::{Edge, EdgeKind};
 use crate::revision::history::RunKind;
+use crate::revision::log::RemovalKind;
 use crate::run::{Action, Run, document, id_in_run};
 use crate::template::Lookups;
 use crate::timestamp::Timestamp;
@@ -164,6 +165,25 @@ impl RunConfig {
             Task::Destroy(task) if task.conditions.only_if_expired => Action::Expire,
             Task::Destroy(_) => Action::Destroy,
         }
+    }
+
+    /// Returns what the log says about a stack that the run removes.
+    pub fn removal_kind(&self) -> RemovalKind {
+        match self.action() {
+            Action::Destroy => RemovalKind::Destroy,
+            Action::Expire => RemovalKind::Expire,
+            Action::Forget => RemovalKind::Release,
+            Action::Deploy | Action::Adopt | Action::Redeploy | Action::Rollback => RemovalKind::Prune,
+        }
+    }
+
+    /// Returns the commit that the run deploys. That of a rollback is the one to which it returns.
+    pub fn commit(&self) -> Option<&str> {
+        let task = self.deploy().ok()?;
+        if task.kind == RunKind::Rollback {
+            return task.stacks.iter().find_map(|stack| Some(stack.commit.as_ref()?.id.as_str()));
+        }
+        Some(task.claims.commit.as_str()).filter(|commit| !commit.is_empty())
     }
 
     pub const fn claims(&self) -> &Claims {

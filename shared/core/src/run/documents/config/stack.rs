@@ -73,6 +73,17 @@ pub struct StackConfig {
     pub new_triggers: Option<RollbackTriggers>,
     /// What the input says about the expiry.
     pub expiry: Option<ExpiryRequest>,
+    pub secret_outputs: SecretOutputs,
+    /// The [prepared revert](crate::state::PreparedRevert) that the run carries out.
+    pub revert_id: Option<String>,
+}
+
+/// The outputs of a stack that other stacks of the run use as secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretOutputs {
+    pub names: Vec<String>,
+    /// The resources and their attributes from which these outputs are made.
+    pub attributes: Vec<(ResourceAddress, String)>,
 }
 
 /// The values of parameters, by their names.
@@ -133,6 +144,8 @@ impl StackConfig {
             takes_over: false,
             is_of_other_app: false,
             commit: None,
+            secret_outputs: SecretOutputs::default(),
+            revert_id: None,
             do_not_refactor: Vec::new(),
             new_triggers: None,
             expiry: None,

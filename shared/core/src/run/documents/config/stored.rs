@@ -17,7 +17,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{DeployTask, GivenParameters, ResourceRequests, StackConfig, Templates};
+use super::{DeployTask, GivenParameters, ResourceRequests, SecretOutputs, StackConfig, Templates};
 use crate::address::ResourceAddress;
 use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::Claims;
@@ -242,6 +242,9 @@ pub(super) struct StoredStack {
     do_not_refactor: Vec<ResourceAddress>,
     #[serde(default, rename = "tenure", skip_serializing_if = "is_default")]
     ownership: StoredOwnership,
+    #[serde(default, skip_serializing_if = "is_default")]
+    secret_outputs: SecretOutputs,
+    revert_id: Option<String>,
 }
 
 /// The settings of a stack that the JSON groups in the object `tenure`.
@@ -305,6 +308,8 @@ impl From<StoredStack> for StackConfig {
             do_not_refactor: stored.do_not_refactor,
             new_triggers: stored.ownership.rollback_triggers,
             expiry: stored.ownership.expiry,
+            secret_outputs: stored.secret_outputs,
+            revert_id: stored.revert_id,
         }
     }
 }
@@ -331,6 +336,8 @@ impl From<StackConfig> for StoredStack {
             depends_on: config.depends_on,
             stage: config.stage,
             do_not_refactor: config.do_not_refactor,
+            secret_outputs: config.secret_outputs,
+            revert_id: config.revert_id,
             ownership: StoredOwnership {
                 app: config.app,
                 rollback_triggers: config.new_triggers,

@@ -135,7 +135,7 @@ pub(crate) fn resource_deleted_by_failed_run(
     // In two cases, the record may lack a resource that no failed run has deleted. The resource may be in an unfinished
     // move to another stack, from where a deploy moves it back. Or somebody has deleted the resource by hand, and the
     // user has accepted that drift so that the next deploy creates it again.
-    if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
+    if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_drift_to_revert()) {
         return None;
     }
 

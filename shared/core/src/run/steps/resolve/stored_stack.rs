@@ -15,10 +15,11 @@ use crate::run::Run;
 use crate::run::documents::begun::Begun;
 use crate::run::documents::config::DeployTask;
 use crate::run::plan::PreparedStack;
-use crate::run::stack::redeploy::{check_expected_revision, check_repeated_revision};
+use crate::run::stack::redeploy::{check_expected_revision, check_prepared_revert, check_repeated_revision};
 use crate::run::stack::{
     BoundStack, DeployedTemplates, FoundRecords, StackInputs, UnplannedStack, note_deploy,
 };
+use crate::run::steps::begin::prepare_record;
 use crate::state::Record;
 use crate::state::stack_id::placeholder_stack_id;
 use crate::timestamp::Timestamp;
@@ -53,6 +54,7 @@ impl StoredStack {
     /// Refuses a stack that another run has deployed since this run decided to redeploy, roll back or prune it.
     pub fn check(&self, inputs: &StackInputs) -> Result<()> {
         check_repeated_revision(&inputs.key, &inputs.config, self.revision.as_ref())?;
+        check_prepared_revert(&inputs.key, &inputs.config, self.records.root.as_ref())?;
         check_expected_revision(&inputs.key, &inputs.config, self.records.root.as_ref())
     }
 
@@ -63,6 +65,9 @@ impl StoredStack {
             Some(revision) => DeployedTemplates::new(inputs, &revision, has_stored_revision),
             None => DeployedTemplates::default(),
         };
+
+        // A dry run has skipped `begin`. A saved plan has a digest of the records, so they have to be as it would save them.
+        records.change(&inputs.key, |record| prepare_record(record, Some(&inputs.config)).is_some());
 
         // `begin` may have extended the expiry in the record. The plan has to compare with the one before.
         let earlier_expiry = begun.as_ref().and_then(|begun| begun.earlier_expiry);
@@ -130,7 +135,6 @@ pub fn follow_prepared(stack: &mut UnplannedStack, prepared: &PreparedStack) {
     stack.existing.extend(prepared.existing.clone());
     stack.allowed_leftovers.clone_from(&prepared.allowed_leftovers);
     stack.held_by_leftovers.clone_from(&prepared.held_by_leftovers);
-    stack.secret_outputs.clone_from(&prepared.secret_outputs);
     stack.held_by_readers.clone_from(&prepared.held_by_readers);
     stack.exports_to_retire.clone_from(&prepared.retire);
     // The stack was new when the run began. Its record has only the resources that this run has created early.

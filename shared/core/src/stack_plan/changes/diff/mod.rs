@@ -211,7 +211,7 @@ fn override_live_definition_text(
 /// The user asks for that by *accepting* the drift, which notes the changed properties in the record for the next
 /// deploy.
 pub(super) fn reverts_manual_changes(record: &Record, state: &ResourceState, name: &str) -> bool {
-    record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
+    record.deploy().is_some_and(|deploy| deploy.has_drift_to_revert())
         && state.changed_by_hand().any(|changed| changed == name)
 }
 

@@ -117,7 +117,6 @@ impl Judge<'_> {
             allowed_leftovers: deployment.stack.allowed_leftovers.clone(),
             held_by_leftovers: deployment.stack.held_by_leftovers.clone(),
             held_by_readers: deployment.stack.held_by_readers.clone(),
-            secret_outputs: deployment.stack.secret_outputs.clone(),
             retire: deployment.stack.exports_to_retire.clone(),
             bound: Some(Bound::from_plan(plan, stack)),
             permissions: ReviewedPermissions::from_plan(&plan.guards, stack),
