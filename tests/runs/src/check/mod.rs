@@ -477,8 +477,10 @@ impl Checker {
 
         let s3 = account.s3.borrow();
         // What a drift check has observed is a cache that outlives its stack (docs/reference/storage.md).
+        // The notes of its retained resources are meant to.
         let is_of_stack = |key: &&str| {
             !key.starts_with("cdkd-drift/")
+                && !key.starts_with("cdkd-retained/")
                 && STACKS
                     .iter()
                     .any(|name| key.contains(&format!("/{name}/")) || key.contains(&format!("/{name}~")))
