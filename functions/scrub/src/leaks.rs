@@ -7,6 +7,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_core::address::StackPath;
+use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::run::Run;
@@ -14,14 +15,16 @@ use cdkd_core::scrub::leaks::{Leak, Leaks};
 use cdkd_core::scrub::report::Report;
 use cdkd_core::state::Record;
 use cdkd_core::{Result, format};
+use serde_json::json;
 
 /// Sets `unrotated` and `users` in the report. Unless it is a dry run, this also saves the new list.
 pub(crate) async fn follow_up(invocation: &Invocation, run: &Run, report: &mut Report) -> Result<()> {
     let prefix = &invocation.settings.prefix;
     let object_key = Leaks::object_key(prefix);
-    let parse = |body: &[u8]| format::read::<Leaks>(body).unwrap_or_default().secrets;
+    let parse = |body: &[u8]| format::read::<Leaks>(body).unwrap_or_default();
     let stored = invocation.aws.store.get(&invocation.settings.state_bucket, &object_key).await?;
-    let earlier = stored.map_or_default(|object| parse(&object.body));
+    let Leaks { secrets: earlier, users, listing: earlier_listing } =
+        stored.map_or_default(|object| parse(&object.body));
     let found = report.secrets();
     if earlier.is_empty() && found.is_empty() {
         return Ok(());
@@ -43,6 +46,13 @@ pub(crate) async fn follow_up(invocation: &Invocation, run: &Run, report: &mut R
             // In doubt, the secret stays on the list.
             Err(_) => unrotated.push(leak.clone()),
         }
+    }
+
+    let records = invocation.catalog.list().await?.records;
+    let listing = Some(Digest::compute(json!(records).to_string().as_bytes()));
+    if found.is_empty() && unrotated == earlier && listing == earlier_listing {
+        (report.unrotated, report.users) = (unrotated, users);
+        return Ok(());
     }
 
     // Any stack may use a secret, also one that has not leaked it.
@@ -76,8 +86,11 @@ pub(crate) async fn follow_up(invocation: &Invocation, run: &Run, report: &mut R
             let is_unknown =
                 |leak: &&Leak| !earlier.iter().chain(&unrotated).any(|other| other.is_same_secret(leak));
             let secrets: Vec<Leak> =
-                unrotated.iter().chain(current.iter().filter(is_unknown)).cloned().collect();
-            Ok((secrets != current).then(|| format::write(&Leaks { secrets })))
+                unrotated.iter().chain(current.secrets.iter().filter(is_unknown)).cloned().collect();
+            // The users of a found secret that is rotated already do not belong to the list.
+            let listing = listing.clone().filter(|_| secrets == unrotated && found.is_empty());
+            let leaks = Leaks { secrets, users: report.users.clone(), listing };
+            Ok((leaks != current).then(|| format::write(&leaks)))
         };
         invocation.state.change_derived(&object_key, merge).await?;
     }

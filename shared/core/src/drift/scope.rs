@@ -24,7 +24,7 @@ impl Scope {
         record: &Record,
         paths: &BTreeMap<ResourceAddress, String>,
     ) -> Result<Self> {
-        let mut named = BTreeSet::new();
+        let mut chosen = BTreeSet::new();
         for name in names {
             let has_name =
                 |address: &&ResourceAddress| address.as_str() == name || paths.get(*address) == Some(name);
@@ -32,15 +32,15 @@ impl Scope {
                 return Err(Error::new(Code::InvalidInput, format!("{key} has no resource `{name}`"))
                     .hint(format!("{} lists its resources", NextCommand::resources(key))));
             };
-            named.insert(address.clone());
+            chosen.insert(address.clone());
         }
 
         let is_version = |address: &&ResourceAddress| {
-            published_function(record, address).is_some_and(|(function, _)| named.contains(function))
+            published_function(record, address).is_some_and(|(function, _)| chosen.contains(function))
         };
         let versions: Vec<ResourceAddress> = record.addresses().filter(is_version).cloned().collect();
-        named.extend(versions);
-        Ok(Self(Some(named)))
+        chosen.extend(versions);
+        Ok(Self(Some(chosen)))
     }
 
     pub fn contains(&self, address: &ResourceAddress) -> bool {

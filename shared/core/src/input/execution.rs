@@ -307,10 +307,17 @@ mod tests {
         };
         let read = DestroyInput::parse(&json!(destroy)).unwrap();
         assert!(read.retain_all && read.dry_run && read.lock_wait_seconds == 9);
-        let drift =
-            StartDrift { stacks: names(), region: region(), accept: true, fail: true, started_by: by() };
+        let drift = StartDrift {
+            stacks: names(),
+            region: region(),
+            resources: names().into_iter().map(|name| (name, names())).collect(),
+            accept: false,
+            prepare_revert: true,
+            fail: true,
+            started_by: by(),
+        };
         let read = DriftInput::parse(&json!(drift)).unwrap();
-        assert!(read.accept && read.fail);
+        assert!(read.accept && read.prepares_revert && read.fail && !read.resources.is_empty());
         let scrub =
             StartScrub { stacks: names(), region: region(), dry_run: true, fail: true, started_by: by() };
         let read = ScrubInput::parse(&json!(scrub)).unwrap();

@@ -145,6 +145,17 @@ impl RunRevisions<'_> {
             changes.push(ResourceChange { moved_from: Some(moved.from.clone()), ..change });
         }
 
+        for (address, identity) in stored.found.iter().flatten() {
+            if let Some(Removal::Moved { to, .. }) = stored.removed.get(identity.as_str()) {
+                let change = self.change("move", address, None);
+                changes.push(ResourceChange {
+                    moved_to: Some(to.clone()),
+                    differences: Some(Vec::new()),
+                    ..change
+                });
+            }
+        }
+
         let is_listed =
             |changes: &[ResourceChange], id: &str| changes.iter().any(|change| change.logical_id == id);
         let definition_before = |address: &ResourceAddress| self.before?.definition(address);
@@ -156,13 +167,6 @@ impl RunRevisions<'_> {
             let operation = scalar(&json!(planned.operation)).unwrap_or_default();
             let mut change = self.change(&operation, address, definition_before(address));
             change.type_name.clone_from(&planned.type_name);
-            let removal =
-                stored.found.as_ref().and_then(|found| stored.removed.get(found.get(address)?.as_str()));
-            if let Some(Removal::Moved { to, .. }) = removal {
-                "move".clone_into(&mut change.operation);
-                change.moved_to = Some(to.clone());
-                change.differences = Some(Vec::new());
-            }
             changes.push(change);
         }
 
@@ -195,16 +199,16 @@ impl RunRevisions<'_> {
             "delete" | "retain" => before.zip(Some(json!({}))),
             _ => before.zip(after),
         };
-        let mut revisions = self.after.into_iter().chain(self.before);
+        let revisions = || self.after.into_iter().chain(self.before);
         let (path, logical_id) = address.parts();
-        let type_name = self.after.and_then(|after| {
-            after.revision.templates.get(&path)?["Resources"][logical_id.as_str()]["Type"].as_str()
+        let type_name = revisions().find_map(|shown| {
+            shown.revision.templates.get(&path)?["Resources"][logical_id.as_str()]["Type"].as_str()
         });
         ResourceChange {
             operation: operation.to_owned(),
             logical_id: address.to_string(),
             type_name: type_name.unwrap_or_default().to_owned(),
-            path: revisions.find_map(|revision| revision.paths.get(address).cloned()),
+            path: revisions().find_map(|revision| revision.paths.get(address).cloned()),
             differences: sides.map(|(before, after)| shown_differences(&before, &after)),
             ..ResourceChange::default()
         }
@@ -282,7 +286,7 @@ impl ResourceChange {
             };
             match (before, after) {
                 (Some(before), Some(after)) => {
-                    lines.push(one_line(&format!("~ {path}: {before} → {after}")).into_owned())
+                    lines.push(one_line(&format!("~ {path}: {before} → {after}")).into_owned());
                 }
                 (Some(before), None) => lines.extend(signed('-', before)),
                 (None, after) => lines.extend(after.iter().flat_map(|after| signed('+', after))),

@@ -1,10 +1,15 @@
 //! The secrets that scrubs have found in plain text, and that nobody has rotated since. A scrub removes the plaintext, so
 //! the next one would find nothing. It reads this list instead, and so does `cdkdctl doctor`.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::report::FoundSecret;
+use crate::address::ResourceAddress;
+use crate::digest::Digest;
 use crate::format::Format;
+use crate::name::RecordKey;
 use crate::secrets::dynamic_reference::find_all;
 use crate::secrets::reference::Reference;
 use crate::state::ResourceState;
@@ -12,8 +17,13 @@ use crate::text::format_time;
 use crate::timestamp::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Leaks {
     pub secrets: Vec<Leak>,
+    /// The resources that have these secrets.
+    pub users: BTreeSet<(RecordKey, ResourceAddress)>,
+    /// The digest of the listing of the records in which `users` were found. While it stays, no record is read again.
+    pub listing: Option<Digest>,
 }
 
 impl Format for Leaks {

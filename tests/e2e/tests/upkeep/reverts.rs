@@ -41,7 +41,7 @@ fn a_revert_takes_single_resources_and_patterns_and_what_it_leaves_stays_in_the_
     set(&world, name, "Jobs", &json!({ "DelaySeconds": "7" }));
 
     let reverted = run(api, &["drift", "Part/Api/Jobs", "--revert", "--yes"]).shows("1 updated");
-    assert!(!reverted.contains("Mails"), "{reverted}");
+    assert!(!reverted.contains("Mails") && reverted.contains("DelaySeconds"), "{reverted}");
     assert_eq!(["Jobs", "Dead", "Mails"].map(|queue| timeout(&world, name, queue)), ["30", "99", "99"]);
     let report = run(api, &["drift", name]).shows("Drift was found in 2 of 4");
     assert!(report.contains("DelaySeconds: 0 → 7"), "{report}");

@@ -182,14 +182,14 @@ async fn select(deployed: Deployed<'_>) -> Result<StartDrift> {
     for word in &deployed.config.stacks {
         let named = deployed.resources_named(word).await?;
         if config.changes_stacks && named.windows(2).any(|pair| pair[0].stack != pair[1].stack) {
-            let names: Vec<String> = named
+            let candidates: Vec<String> = named
                 .iter()
                 .map(|it| format!("`{}.{}` in {}", it.stack.stack, it.logical_id, it.stack.region))
                 .collect();
             return Err(Error::with_code(Code::AmbiguousStack, format!("several stacks have `{word}`"))
                 .hint(format!(
                     "name the resources that you mean, or add `--region`: {}",
-                    abridged(&names, 10, ", ")
+                    abridged(&candidates, 10, ", ")
                 )));
         }
         if named.is_empty() {

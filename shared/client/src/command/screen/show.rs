@@ -415,6 +415,7 @@ mod tests {
     #[test]
     fn a_run_is_one_line() {
         let row = RunRow {
+            is_rollback: false,
             name: "nightly-17".to_owned(),
             machine: "cdkd-deploy",
             started: 1_796_070_352,
@@ -437,6 +438,7 @@ mod tests {
         ] {
             let result = "deployed".to_owned();
             let row = RunRow {
+                is_rollback: false,
                 name: "run".to_owned(),
                 machine: "cdkd-deploy",
                 started: 0,
@@ -451,6 +453,7 @@ mod tests {
     #[test]
     fn a_released_stack_is_called_destroyed_only_in_json() {
         let rows = [RunRow {
+            is_rollback: false,
             name: "back".to_owned(),
             machine: "cdkd-destroy",
             started: 0,

@@ -340,7 +340,8 @@ mod tests {
             Ending { run: &run, config: None, stacks: stacks(), cdkd_version: "1.0.0 (1a2b3c4d)" }
                 .succeeded();
         assert_eq!((response.outcome, response.result.as_str()), (Outcome::Unchanged, "runs/e/result.json"));
-        assert_eq!((&response.stacks, response.warnings.len()), (&summaries, 20));
+        assert!(response.stacks.iter().map(|stack| &stack.summary).eq(&summaries));
+        assert_eq!((&response.stacks[0].outputs["O"], response.warnings.len()), (&json!("v"), 20));
         assert_eq!((result.warnings.len(), result.response.as_ref()), (30, Some(&response)), "each once");
         let first = json!({
             "stack": "S0", "region": "us-east-1", "outcome": "unchanged", "outputs": {"O": "v"}, "steps": [],

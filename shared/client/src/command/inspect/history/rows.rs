@@ -20,8 +20,9 @@ const STACK: usize = 2;
 const REGION: usize = 3;
 const BY: usize = 4;
 const CHANGES: usize = 7;
-/// No cell is cut to fewer columns than this.
-const MIN_CELL_WIDTH: usize = 8;
+/// The columns that give way on a narrow terminal, in this order, and the widths to which they do. `history RUN` shows
+/// the changes, and commands take the names of stacks.
+const CUTS: [(usize, usize); 5] = [(BY, 20), (CHANGES, 12), (BY, 12), (CHANGES, 0), (STACK, 8)];
 
 /// What one run has done in one stack.
 pub(super) struct Row {
@@ -210,24 +211,13 @@ fn fit(cells: &mut [Vec<String>], width: usize) {
         }
     }
 
-    // The changes give way first, because `history RUN` shows them.
-    let mut widths = [STACK, BY, CHANGES].map(|column| (column, column_width(cells, column)));
-    for _ in 0..excess(cells) {
-        let priority =
-            |(column, width): &&mut (usize, usize)| *width * if *column == CHANGES { 2 } else { 1 };
-        let Some((_, width)) =
-            widths.iter_mut().filter(|(_, width)| *width > MIN_CELL_WIDTH).max_by_key(priority)
-        else {
-            break;
-        };
-        *width -= 1;
-    }
-    for row in cells {
-        for (column, width) in widths {
-            row[column] = if column == CHANGES {
-                truncate_str(&row[column], width, "…").into()
-            } else {
-                ending(&row[column], width)
+    for (column, min_width) in CUTS {
+        let width = column_width(cells, column).saturating_sub(excess(cells)).max(min_width);
+        for cell in cells.iter_mut().map(|row| &mut row[column]) {
+            *cell = match column {
+                CHANGES if width < "changes".len() => String::new(),
+                CHANGES => truncate_str(cell, width, "…").into(),
+                _ => ending(cell, width),
             };
         }
     }
