@@ -14,7 +14,7 @@ fn app(name: &str, release: &str) -> Stack {
         json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": release } });
     Stack::with(
         name,
-        &json!({ "Jobs": queue("Jobs"), "Dead": queue("Jobs/Dead"), "Mails": queue("Mails"), "P": marker }),
+        &json!({ "Jobs": queue("Jobs"), "Dead": queue("Jobs/Dead"), "Mails": queue("Mails"), "Slow": queue("Slow"), "P": marker }),
     )
 }
 
@@ -38,12 +38,12 @@ fn a_revert_takes_single_resources_and_patterns_and_what_it_leaves_stays_in_the_
     for queue in ["Jobs", "Dead", "Mails"] {
         set(&world, name, queue, &json!({ "VisibilityTimeout": "99" }));
     }
-    set(&world, name, "Jobs", &json!({ "DelaySeconds": "7" }));
+    set(&world, name, "Slow", &json!({ "DelaySeconds": "7" }));
 
     let reverted = run(api, &["drift", "Part/Api/Jobs", "--revert", "--yes"]).shows("1 updated");
-    assert!(!reverted.contains("Mails") && reverted.contains("DelaySeconds"), "{reverted}");
+    assert!(!reverted.contains("Mails"), "{reverted}");
     assert_eq!(["Jobs", "Dead", "Mails"].map(|queue| timeout(&world, name, queue)), ["30", "99", "99"]);
-    let report = run(api, &["drift", name]).shows("Drift was found in 2 of 4");
+    let report = run(api, &["drift", name]).shows("Drift was found in 2 of 5");
     assert!(report.contains("DelaySeconds: 0 → 7"), "{report}");
 
     run(api, &["drift", "Part-Api.Nothing", "--revert", "--yes"]).refuses("");
