@@ -1437,6 +1437,11 @@ Resources:
                 Effect: Allow
                 Action: cloudformation:ListImports
                 Resource: "*"
+              # A repeated destroy must not succeed if CloudFormation has deployed the stack since.
+              - Sid: StacksOfSameName
+                Effect: Allow
+                Action: cloudformation:DescribeStacks
+                Resource: !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/*"
               # Finds out what has become of resources on which AWS still worked when their run ended.
               - Sid: Requests
                 Effect: Allow

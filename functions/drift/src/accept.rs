@@ -97,8 +97,14 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<Vec<R
     // Decide the new state of each resource that was deleted or changed.
     let mut new_states = NewStates::new(&records.record);
     let mut live_models = Vec::new();
+    let mut other_drift = BTreeMap::<ResourceAddress, Vec<String>>::new();
     for (resource, outcome) in resources.iter().zip(outcomes) {
         match outcome {
+            ReadOutcome::Exists(findings) if !scope.contains(&resource.address) => {
+                for name in changed_properties(&findings.differences.deployed) {
+                    other_drift.entry(resource.address.clone()).or_default().push(name.to_owned());
+                }
+            }
             _ if !scope.contains(&resource.address) => {}
             ReadOutcome::Deleted => new_states.accept_deletion(resource),
             ReadOutcome::Exists(findings) => {
@@ -128,7 +134,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<Vec<R
         }
         if checker.prepares_revert {
             // This is saved first, so that no mark can be on record without what withdraws it.
-            deploy.revert = Some(PreparedRevert::new(&checker.run.name, &records.record, &changes));
+            let revert = PreparedRevert::new(&checker.run.name, &records.record, &changes);
+            deploy.revert.insert(revert).other_drift = other_drift;
             records.record.set_deploy(&deploy);
             records.save().await?;
         } else {

@@ -92,7 +92,11 @@ impl Client {
     /// # Errors
     /// Fails with `StackNotFound` if the stack is not deployed.
     pub async fn resources(&self, root: &RecordKey) -> Result<Vec<DeployedResource>> {
-        let records = self.records(root).await?;
+        let mut records = self.records(root).await?;
+        // A revert that has failed still has the resources that it was to create again.
+        if let Some(record) = records.get_mut(StackPath::root()) {
+            record.withdraw_revert();
+        }
         if records.is_empty() {
             return Err(Error::with_code(Code::StackNotFound, format!("{root} is not deployed"))
                 .hint(format!("{} lists all stacks", NextCommand::status())));

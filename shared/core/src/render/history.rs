@@ -15,10 +15,14 @@ use crate::name::StackName;
 use crate::revision::Revision;
 use crate::run::documents::history::{Removal, StoredEntry};
 use crate::secrets::dynamic_reference::HEAD;
-use crate::stack_plan::live::shown::{HIDDEN, plain_credentials};
+use crate::stack_plan::live::shown::HIDDEN;
+use crate::stack_plan::live::typed_secrets::typed_secrets;
 use crate::stack_plan::view::differences::{Difference, differences};
-use crate::state::ResourceLocation;
+use crate::state::{ResourceLocation, ResourceState};
 use crate::text::one_line;
+
+/// A shorter text may be a part of a secret by chance.
+const MIN_SECRET_PART: usize = 4;
 
 /// A revision, with the construct paths of its resources.
 pub struct ShownRevision {
@@ -179,7 +183,7 @@ impl RunRevisions<'_> {
                 changes.push(self.change("update", address, Some(old)));
             }
         }
-        let settings = shown_differences(&before.settings(), &after.settings());
+        let settings = shown_differences("", &before.settings(), &after.settings());
         if !settings.is_empty() {
             changes.push(ResourceChange {
                 operation: "update".into(),
@@ -204,20 +208,21 @@ impl RunRevisions<'_> {
         let type_name = revisions().find_map(|shown| {
             shown.revision.templates.get(&path)?["Resources"][logical_id.as_str()]["Type"].as_str()
         });
+        let type_name = type_name.unwrap_or_default();
         ResourceChange {
             operation: operation.to_owned(),
             logical_id: address.to_string(),
-            type_name: type_name.unwrap_or_default().to_owned(),
+            type_name: type_name.to_owned(),
             path: revisions().find_map(|revision| revision.paths.get(address).cloned()),
-            differences: sides.map(|(before, after)| shown_differences(&before, &after)),
+            differences: sides.map(|(before, after)| shown_differences(type_name, &before, &after)),
             ..ResourceChange::default()
         }
     }
 }
 
 /// Compares two sets of properties, and hides the credentials that an app has had in plain text.
-fn shown_differences(before: &Value, after: &Value) -> Vec<Difference> {
-    let credentials = [plain_credentials(before), plain_credentials(after)].concat();
+fn shown_differences(type_name: &str, before: &Value, after: &Value) -> Vec<Difference> {
+    let credentials = [before, after].map(|properties| typed_secrets(type_name, properties)).concat();
     let has_reference =
         |side: &Option<Value>| side.as_ref().is_some_and(|value| value.to_string().contains(HEAD));
 
@@ -229,24 +234,28 @@ fn shown_differences(before: &Value, after: &Value) -> Vec<Difference> {
             if is_place_of_secret && !side.to_string().contains(HEAD) {
                 *side = HIDDEN.into();
             }
-            hide(side, &credentials);
+            // A difference within a document has only a part of its text.
+            edit_strings(side, &mut |text| {
+                let is_part =
+                    |credential: &String| text.len() >= MIN_SECRET_PART && credential.contains(&*text);
+                if credentials.iter().any(is_part) || credentials.contains(text) {
+                    HIDDEN.clone_into(text);
+                }
+            });
         }
     }
     shown
 }
 
-fn hide(value: &mut Value, credentials: &[String]) {
-    edit_strings(value, &mut |text| {
+/// Returns recorded properties without the credentials that the app has in plain text.
+pub fn shown_properties(state: &ResourceState) -> Value {
+    let mut shown = state.properties().clone();
+    let credentials = typed_secrets(state.type_name(), &shown);
+    edit_strings(&mut shown, &mut |text| {
         if credentials.contains(text) {
             HIDDEN.clone_into(text);
         }
     });
-}
-
-/// Returns recorded properties without the credentials that the app has in plain text.
-pub fn shown_properties(properties: &Value) -> Value {
-    let mut shown = properties.clone();
-    hide(&mut shown, &plain_credentials(properties));
     shown
 }
 

@@ -524,7 +524,9 @@ impl Report {
         let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
 
         let delivery = match self.command_after_rotation() {
-            Some(command) => format!(", and give the resources the new values with {command}"),
+            Some(command) => format!(
+                ", and give the resources the new values with {command}, which also reverts their other drift"
+            ),
             None => String::new(),
         };
         let hint = format!(

@@ -11,10 +11,14 @@ use crate::address::ResourceAddress;
 
 /// The marks that a drift check has made for one redeploy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct PreparedRevert {
     /// The name of that check, which the redeploy has as `revertId`.
     pub id: String,
     resources: BTreeMap<ResourceAddress, MarkedResource>,
+    /// The drifted properties of the resources that the revert does not name. It must not overwrite them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_drift: BTreeMap<ResourceAddress, Vec<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -39,7 +43,7 @@ impl PreparedRevert {
                 resources.insert(address.clone(), MarkedResource { found, marked });
             }
         }
-        Self { id: id.to_owned(), resources }
+        Self { id: id.to_owned(), resources, other_drift: BTreeMap::new() }
     }
 }
 

@@ -1,7 +1,7 @@
 //! One command answers each question of an audit, and a system that starts executions can repeat them.
 
 use cdkd_e2e::{QUEUE, Stack, setting, world};
-use cdkd_test_support::Json;
+use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
 use super::command::{hint_of, run};
@@ -132,6 +132,14 @@ fn a_destroy_is_in_the_history_and_can_be_repeated_and_what_it_retains_is_listed
         assert!(!run(api, &line.split(' ').collect::<Vec<_>>()).shows(&orders).contains(&mails), "{line}");
     }
 
+    run(api, &["rollback", "Tenant-acmf", "--yes"]).refuses("was removed from cdkd");
+
+    // A stray `cdk deploy` brings the stack back, so it is not destroyed.
+    let template = json!({ "Resources": { "P": setting(&json!("v")) } }).to_string();
+    let stack = [("StackName", "Tenant-acmf"), ("TemplateBody", &template)];
+    api.query(Query::CloudFormation, "CreateStack", &stack).unwrap();
+    world.run("cdkd-destroy", &input).refused("StackNotFound");
+
     // The resources of a released stack exist, so its destroy is no success.
     let forget = json!({ "stacks": ["Tenant-acme"], "retainAll": true });
     for _ in 0..2 {
@@ -148,6 +156,7 @@ fn the_response_of_a_deploy_has_the_outputs_that_fit_and_are_no_secrets() {
     let mut outputs = json!({
         "Name": { "Value": { "Ref": "P" } },
         "Key": { "Value": "{{resolve:secretsmanager:answered}}" },
+        "Database": { "Value": "postgres://app:Zq8-typed@db/shop" },
         "AdminPassword": { "Value": "Zq8-typed-4711" },
     });
     for number in 0..100 {
@@ -165,7 +174,39 @@ fn the_response_of_a_deploy_has_the_outputs_that_fit_and_are_no_secrets() {
             (&json!(outcome), &json!(world.physical_id("Answering", "P")))
         );
         let listed = stack["outputs"].as_object().unwrap();
-        assert!(listed.len() > 50 && !listed.contains_key("Key") && !listed.contains_key("AdminPassword"));
-        assert_eq!(stack["omitted"], 103 - listed.len());
+        assert!(listed.len() > 50 && !listed.contains_key("Key") && !response.to_string().contains("Zq8"));
+        assert_eq!(stack["omitted"], 104 - listed.len());
     }
+}
+
+#[test]
+fn a_key_that_an_app_has_typed_in_is_shown_nowhere() {
+    let world = world();
+    let api = world.aws.api();
+    world.deploy(Stack::with("Typed", &json!({ "P": setting(&json!("sk_live_Zq8x71kW0p")) })));
+    world.deploy(Stack::with("Typed", &json!({ "P": setting(&json!("postgres://app:Zq8@db/shop")) })));
+
+    for command in ["history", "resources"] {
+        for format in ["--verbose", "--json"] {
+            assert!(!run(api, &[command, "Typed.P", format]).shows("(not shown)").contains("Zq8"));
+        }
+    }
+}
+
+#[test]
+fn a_plan_from_before_a_deploy_and_its_rollback_is_out_of_date() {
+    let world = world();
+    let app = |release: &str| Stack::with("Undone", &json!({ "P": setting(&json!(release)) }));
+    let plan = || {
+        let planned = world.run("cdkd-plan", &json!({ "assembly": world.upload(&app("bad").into()) }));
+        json!({ "planId": planned.output()["planId"] })
+    };
+    world.deploy(app("good"));
+    let stale = plan();
+    world.deploy(app("bad"));
+    run(world.aws.api(), &["rollback", "Undone", "--yes"]).shows("deployed");
+
+    world.run("cdkd-deploy", &stale).refused("PlanOutdated");
+    assert_eq!(world.held("Undone"), "good");
+    assert_eq!(world.run("cdkd-deploy", &plan()).word(), "deployed");
 }

@@ -129,6 +129,18 @@ fn a_revert_gives_a_rotated_secret_to_a_function_behind_an_alias_and_to_a_servic
     assert_eq!(live_key(), KEYS[2]);
     world.check_as_deployed(&[name]);
 
+    // Somebody sets the alias back, and a revert of only the function must not undo that.
+    let alias = format!("functions/{}/aliases/live", world.physical_id(name, "Handler"));
+    let published = ask_lambda(api, Method::GET, &alias, &Value::Null)["FunctionVersion"].take();
+    ask_lambda(api, Method::PUT, &alias, &json!({ "FunctionVersion": "$LATEST" }));
+    rotate(KEYS[0], "three");
+    let revert = ["drift", "--revert", "--yes", "DriftRotated.Handler"];
+    run(api, &revert).refuses("overwrite FunctionVersion of `Live`");
+    assert_eq!(ask_lambda(api, Method::GET, &alias, &Value::Null)["FunctionVersion"], "$LATEST");
+    run(api, &[&revert[..], &["DriftRotated.Live"]].concat()).shows("deployed");
+    assert_ne!(ask_lambda(api, Method::GET, &alias, &Value::Null)["FunctionVersion"], published);
+    assert_eq!(live_key(), KEYS[0]);
+
     for key in KEYS {
         assert_eq!(world.find(key), [""; 0]);
     }

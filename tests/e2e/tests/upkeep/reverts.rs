@@ -74,7 +74,7 @@ fn a_revert_that_fails_or_never_starts_leaves_the_drift_visible_and_the_hotfix_l
     let planned =
         world.run("cdkd-plan", &json!({ "assembly": world.upload(&app(name, "two").into()) })).output();
     let released = world.run("cdkd-deploy", &json!({ "planId": planned["planId"] })).output();
-    assert_eq!(released["stacks"][0]["counts"], json!({ "update": 1, "unchanged": 3 }));
+    assert_eq!(released["stacks"][0]["counts"], json!({ "update": 1, "unchanged": 4 }));
     check_untouched();
     let late = json!({ "redeploy": true, "stacks": [name], "revertId": prepared["revertId"] });
     world.run("cdkd-deploy", &late).refused("PlanOutdated");
@@ -90,6 +90,7 @@ fn a_revert_that_fails_or_never_starts_leaves_the_drift_visible_and_the_hotfix_l
     });
     run(api, &["drift", name, "--revert", "--yes"]).refuses("not now");
     drop(refusals);
+    run(api, &["resources", name]).shows(&deleted);
     check_untouched();
     world.deploy(app(name, "three"));
     check_untouched();
@@ -126,6 +127,7 @@ fn a_leaked_secret_is_named_until_it_is_rotated_and_its_hint_reverts_nothing_els
     assert!(run(api, &["doctor"]).result.contains(reference));
     // A new version with the same key is no rotation.
     rotate(LEAKED);
+    assert!(run(api, &["doctor"]).result.contains(reference));
     let report = run(api, &["scrub", "--fail"]).shows(reference);
     assert!(run(api, &["doctor"]).result.contains(reference));
 

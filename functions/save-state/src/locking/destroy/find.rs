@@ -60,7 +60,14 @@ pub(super) async fn find_stacks(
             // Without the log, the stack may have been released. A destroy of further stacks goes on all the same.
             None => !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await?,
         };
-        if is_gone {
+        let region =
+            removals.iter().rfind(is_named).map_or(&invocation.settings.region, |it| &it.stack.region);
+        let apis = invocation.aws.own_service_apis();
+        if is_gone && !input.retain_all && apis.has_stack(region, name.as_str()).await? {
+            let message =
+                format!("cdkd has removed its stack `{name}`, but CloudFormation has one of that name");
+            errors.push(Error::new(Code::StackNotFound, message).hint("delete that stack in CloudFormation"));
+        } else if is_gone {
             notices.push(format!(
                 "stack `{name}` is no longer in the state, so it is skipped: an earlier command has \
                  already removed it from cdkd"

@@ -32,7 +32,7 @@ use cdkd_core::name::{Account, PhysicalId, Region, ResourceType, RoleArn};
 use cdkd_core::provider::{Progress, ProviderResult, call_service, task_for_read};
 use cdkd_core::resource_types::Service;
 use cdkd_http as http;
-use cdkd_http::stacks::StackDriver;
+use cdkd_http::stacks::{StackDriver, StackState};
 use cdkd_http::validation::FailedOperation;
 use serde_json::Value;
 
@@ -209,6 +209,13 @@ impl ServiceApis {
     /// the stack's name or the client token.
     pub(crate) fn stack(&self, region: &Region, name: &str) -> StackDriver {
         StackDriver::new(&clients::retrying(&self.config, region), region, name)
+    }
+
+    /// Whether CloudFormation has a stack of this name.
+    pub async fn has_stack(&self, region: &Region, name: &str) -> cdkd_core::Result<bool> {
+        let state = self.stack(region, name).wait_while(|| false).await;
+        let state = state.map_err(|failure| failure.into_error(&format!("describe the stack `{name}`")))?;
+        Ok(!matches!(state, StackState::Gone))
     }
 
     /// Sends one request in the protocol of its service. In each case below, the first string is the name of the

@@ -209,7 +209,7 @@ fn print_resource(resource: &DeployedResource, found: &Found, terminal: &Termina
         terminal.print(&format!("  {}", terminal.paint_result(Color::Gray, &link)));
     }
     if found.shows_properties {
-        for line in property_lines("", &shown_properties(resource.state.properties())) {
+        for line in property_lines("", &shown_properties(&resource.state)) {
             terminal.print(&format!("    {line}"));
         }
     }
@@ -234,7 +234,7 @@ fn as_json(resource: &DeployedResource, with_properties: bool) -> Value {
         "console": resource.link(), "pendingDelete": resource.is_pending_delete,
     });
     if with_properties {
-        row["properties"] = shown_properties(resource.state.properties());
+        row["properties"] = shown_properties(&resource.state);
     }
     row
 }

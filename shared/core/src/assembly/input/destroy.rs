@@ -46,7 +46,7 @@ impl DestroyInput {
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DESTROY;
         let given = read::<StartDestroy>(input, form)?;
-        let expected = "a list of at least one stack name";
+        let expected = "a list of at least one stack name, without construct paths or patterns";
         let stacks = stack_names(form, given.stacks, expected)?;
         if stacks.is_empty() {
             return Err(form

@@ -110,6 +110,7 @@ impl UnplannedStack {
             return Ok(());
         }
 
+        self.check_other_drift(plan)?;
         let Some((step, change)) = first_change_beyond_drift(plan) else { return Ok(()) };
 
         let message = format!(
@@ -118,7 +119,34 @@ impl UnplannedStack {
             step.id
         );
         Err(Error::new(Code::RevisionMismatch, message)
-            .hint("deploy the app instead; that shows this change first, and also reverts the drift"))
+            .hint("deploy the app, which shows this change first, and then revert the drift again"))
+    }
+
+    /// Refuses a revert of single resources that would overwrite the drift of another one. For example, a function with a
+    /// new secret gets a new version, and that would move an alias which somebody has set back by hand.
+    fn check_other_drift(&self, plan: &Plan) -> Result<()> {
+        let other_drift =
+            self.record.deploy().and_then(|deploy| deploy.revert).map_or_default(|it| it.other_drift);
+        for step in &plan.applies {
+            let is_overwritten = |name: &&String| {
+                step.operation == Operation::Replace || step.why.iter().any(|path| path.starts_with(*name))
+            };
+            if let Some(name) = other_drift.get(&step.address).into_iter().flatten().find(is_overwritten) {
+                let message = format!(
+                    "the drift of {} was not reverted: the revert would also overwrite {name} of `{}`, which was \
+                     changed by hand",
+                    self.key(),
+                    step.address
+                );
+                let hint = format!(
+                    "name `{}.{}` too if that change may go; otherwise put it in the app, and deploy",
+                    self.key().stack,
+                    step.address
+                );
+                return Err(Error::new(Code::RevisionMismatch, message).hint(hint));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses to give up a leftover (to stop trying to delete it) if the redeploy would also change other resources,

@@ -17,6 +17,7 @@ use crate::run::documents::result::{ExecutionOutput, RunResult};
 use crate::run::{Document, Run, RunOperation};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::stack_plan::live::shown::plain_credentials;
+use crate::stack_plan::live::typed_secrets::has_password_in_url;
 use crate::value::MASK;
 
 /// The name of the page that shows when the run did what.
@@ -28,9 +29,9 @@ pub const MAX_CAUSE_LENGTH: usize = 32_768;
 /// The size up to which the stacks of a response get their outputs. A state of Step Functions has at most 256 KB.
 const MAX_BYTES_WITH_OUTPUTS: usize = 64_000;
 
-/// Whether an output has a reference or a mask, or is a plain text under a name such as `AdminPassword`.
+/// Whether an output has a reference, a mask or a password, or is a plain text under a name such as `AdminPassword`.
 fn is_secret_output(name: &str, value: &Value) -> bool {
-    strings(value).any(|text| text.contains(HEAD) || text.contains(MASK))
+    strings(value).any(|text| text.contains(HEAD) || text.contains(MASK) || has_password_in_url(text))
         || !plain_credentials(&json!({ name: value })).is_empty()
 }
 

@@ -88,7 +88,7 @@ impl Report {
                 0,
                 &format!(
                     "Rotate each secret that has not been rotated yet, and give the resources the new \
-                     values with {command}."
+                     values with {command}. That also reverts their other drift."
                 ),
             );
         } else if !secrets.is_empty() || !self.unrotated.is_empty() {

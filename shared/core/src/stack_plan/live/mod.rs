@@ -11,3 +11,4 @@ pub(crate) mod properties;
 pub mod resource;
 pub mod same;
 pub mod shown;
+pub(crate) mod typed_secrets;

@@ -101,7 +101,7 @@ pub(super) fn is_switch_or_small_number(text: &str) -> bool {
 }
 
 /// Whether somebody may have typed a secret here, judging by the path and the form of the text.
-fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
+pub(super) fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
     if is_harmless(text) || is_switch_or_small_number(text) || is_in_tags_or_settings(schema, path) {
         return false;
     }

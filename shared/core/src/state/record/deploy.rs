@@ -7,6 +7,7 @@ use super::Record;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::input::commit::Commit;
+use crate::input::options::is_default;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RoleArn;
 use crate::state::PreparedRevert;
@@ -65,6 +66,9 @@ pub struct Deploy {
     /// values of the template again.
     #[serde(rename = "acceptedChanges")]
     pub has_accepted_changes: bool,
+    /// How many rollbacks have changed the revision. So a plan from before a deploy and its rollback is out of date.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub rollbacks: u32,
     /// The drift that is marked only for one redeploy, with the states that the resources had before.
     pub revert: Option<PreparedRevert>,
     /// The generated names of resources that were deleted by hand, as `{logical id: {type: name}}`. The next deploy reuses them.

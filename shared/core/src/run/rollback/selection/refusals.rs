@@ -28,6 +28,10 @@ pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
     else {
         return Ok(());
     };
+    if log.removals.values().any(|removal| removal.stack.stack.as_str() == unknown) {
+        let message = format!("the stack `{unknown}` was removed from cdkd, which a rollback does not undo");
+        return Err(Error::new(Code::StackNotFound, message).hint("deploy it from its app"));
+    }
     let error = Error::new(Code::StackNotFound, format!("cdkd has no deploy history of a stack `{unknown}`"));
     let hint = format!("{} lists the stacks by their names in AWS", NextCommand::history([]));
     Err(error.hint(hint).suggest(unknown, stack_names()))

@@ -97,10 +97,12 @@ impl Evaluation {
                 deploy.rollback_triggers = config.rollback_triggers(record);
                 deploy.expires_at = config.expires_at(record).map(Timestamp::as_millis);
                 // The commit changes only with the revision, so that an unchanged stack needs no write.
-                let Deploy { commit: live, revision: live_revision, .. } =
+                let Deploy { commit: live, revision: live_revision, rollbacks, .. } =
                     record.deploy().unwrap_or_default();
                 let keeps_revision = live_revision.as_ref() == Some(&revision.digest);
                 deploy.commit = if keeps_revision { live } else { config.commit_after(live) };
+                deploy.rollbacks =
+                    rollbacks + u32::from(config.rollback_resources.is_some() && !keeps_revision);
                 reads.depends_on = plan.imports.order_only_dependencies(&config.depends_on);
             }
 
