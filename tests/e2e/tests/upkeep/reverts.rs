@@ -47,6 +47,7 @@ fn a_revert_takes_single_resources_and_patterns_and_what_it_leaves_stays_in_the_
     assert!(report.contains("DelaySeconds: 0 → 7"), "{report}");
 
     run(api, &["drift", "Part-Api.Nothing", "--revert", "--yes"]).refuses("");
+    run(api, &["drift", "Part/Api/Job", "--revert", "--yes"]).refuses("no deployed stack matches");
     let misspelt =
         json!({ "stacks": [name], "resources": { name: ["Part/Api/Mail"] }, "prepareRevert": true });
     world.run("cdkd-drift", &misspelt).refused("DriftCheckIncomplete");

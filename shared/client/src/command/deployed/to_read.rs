@@ -86,6 +86,10 @@ impl Deployed<'_> {
                     Ok(NamedStacks::from_keys(keys))
                 }
             }
+            // A path that is not deployed is more likely mistyped than in need of an app.
+            Err(error) if error.is(Code::AppNotFound) && !self.config.names_app() => {
+                Err(self.filter_by_names().nothing_found())
+            }
             found => found,
         }
     }
