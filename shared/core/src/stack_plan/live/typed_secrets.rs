@@ -12,6 +12,7 @@ use super::shown::{is_harmless, is_switch_or_small_number, may_be_secret, plain_
 use crate::schema::{self, TypeSchema, has_secret_word};
 use crate::value::MASK;
 
+#[expect(clippy::expect_used, reason = "the patterns are constants, which the test uses")]
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is valid")
 }
