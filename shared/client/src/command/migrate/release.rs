@@ -33,6 +33,7 @@ use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::release::HandBack;
 use cdkd_core::state::Record;
 use clap::Args;
+use futures::{StreamExt as _, stream};
 use serde_json::json;
 
 use self::finish::finish_all;
@@ -45,6 +46,9 @@ use crate::deployed::Deployed;
 use crate::screen::follow::follow;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
+
+/// How many stacks of a dry run wait for their change sets at the same time.
+const REHEARSALS_AT_A_TIME: usize = 16;
 
 #[derive(Args)]
 pub struct Release {
@@ -249,8 +253,10 @@ async fn check_imports_in_cloudformation(
     terminal: &Terminal,
 ) -> Result<()> {
     let mut obstacles = Vec::new();
-    for plan in plans {
-        match client.rehearse_import(plan).await {
+    let rehearsals = stream::iter(plans).map(|plan| Box::pin(client.rehearse_import(plan)));
+    let outcomes: Vec<Result<()>> = rehearsals.buffered(REHEARSALS_AT_A_TIME).collect().await;
+    for (plan, outcome) in plans.iter().zip(outcomes) {
+        match outcome {
             // A caller with read-only permissions still gets the rest of the dry run.
             Err(error) if error.is(Code::AccessDenied) => {
                 terminal.warn(&format!(
