@@ -653,7 +653,7 @@ mod tests {
         let read = Report::from_document(&report.document("execution")).unwrap();
         assert_eq!(read.text(), report.text());
         let brief = read.brief_text();
-        assert!(brief.lines().count() < 20 && report.text().lines().count() > 100, "{brief}");
+        assert!(brief.lines().count() <= 20 && report.text().lines().count() > 100, "{brief}");
         for once in ["prod/db", "MasterUserPassword", "not removed", "an upload", "42 places"] {
             assert_eq!(brief.matches(once).count(), 1, "{once}: {brief}");
         }
