@@ -190,7 +190,7 @@ fn a_destroy_needs_a_stack_on_record() {
         "cdkd-destroy",
         &input(&["Deployd"]),
         "StackNotFound",
-        &["Deployd", "`Deployed`"],
+        &["Deployd", "cdkdctl status"],
     );
     refused_before_any_write(&world, "cdkd-destroy", &json!({}), "InvalidInput", &["stacks"]);
     refused_before_any_write(&world, "cdkd-destroy", &input(&[]), "InvalidInput", &["stacks"]);
@@ -205,7 +205,7 @@ fn a_destroy_needs_a_stack_on_record() {
     let abroad = json!({ "stacks": ["Deployed"], "region": "eu-west-1" });
     refused_before_any_write(&world, "cdkd-destroy", &abroad, "StackNotFound", &["Deployed", "eu-west-1"]);
     world.destroy("Deployed");
-    refused_before_any_write(&world, "cdkd-destroy", &input(&["Deployed"]), "StackNotFound", &["Deployed"]);
+    assert_eq!(world.run("cdkd-destroy", &input(&["Deployed"])).word(), "destroyed");
     // A destroy of two stacks that ended half way can be started again. A stack that never existed is still
     // refused.
     world.deploy(Stack::with("Undeployed", &parameter()));

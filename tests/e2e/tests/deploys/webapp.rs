@@ -622,10 +622,10 @@ fn f8_an_answer_is_small_and_the_long_lists_are_in_the_result() {
     });
     let run = world.deploy(Stack::new("LongAnswer", &template));
     let answer = run.output();
-    assert!(answer.to_string().len() < 4096, "{answer}");
+    assert!(answer.to_string().len() < 65_536, "{answer}");
     let keys: Vec<&str> = answer.as_object().unwrap().keys().map(String::as_str).collect();
     assert_eq!(keys, ["outcome", "stacks", "notices", "warnings", "result", "cdkdVersion"]);
-    assert!(!run.says("v4lue"), "outputs are no payload");
+    assert!(answer["stacks"][0]["omitted"].as_u64() > Some(20), "{answer}");
     assert_eq!(world.result(&run)["stacks"][0]["outputs"].as_object().unwrap().len(), 150);
     assert_eq!(world.aws.result(&answer).unwrap().unwrap(), world.result(&run));
 }

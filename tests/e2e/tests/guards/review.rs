@@ -105,7 +105,7 @@ fn constructs_are_named_from_the_plan_to_the_destroy() {
     for command in ["resources", "history -v", "destroy --dry-run Dev/GrantApi"] {
         run(&format!("{command} Dev/GrantData")).shows("Dev/GrantData/Inner/Orders");
     }
-    run("resources no-such-thing").refuses("neither a deployed stack");
+    run("resources no-such-thing").refuses("is no deployed stack");
     run("resources no/such-thing").refuses("no/such-thing");
 
     let (_, screen) = on_terminal(&world, &["destroy", "Dev-GrantData", "Dev-GrantApi"], "n\n");
