@@ -438,7 +438,7 @@ mod tests {
         ] {
             let result = "deployed".to_owned();
             let row = RunRow {
-                is_rollback: false,
+                is_rollback: input["rollbackTo"].is_string(),
                 name: "run".to_owned(),
                 machine: "cdkd-deploy",
                 started: 0,
