@@ -31,6 +31,16 @@ struct TaskContainer<'t> {
     health_check: Option<Process>,
 }
 
+/// The containers in start order. They are removed in the reverse one, because Podman keeps a container whose network
+/// another one shares.
+struct TaskContainers<'t>(Vec<TaskContainer<'t>>);
+
+impl Drop for TaskContainers<'_> {
+    fn drop(&mut self) {
+        self.0.reverse();
+    }
+}
+
 /// Checks the ports, builds the images, creates all containers, and then runs them until an essential one exits.
 pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     let task = Task::new(&target.values())?;
@@ -45,7 +55,7 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
 
     let signals = Signals::catch()?;
     let volumes_folder = crate::private::temporary_folder("cdkd-volumes-")?;
-    let mut containers = Vec::<TaskContainer<'_>>::new();
+    let TaskContainers(containers) = &mut TaskContainers(Vec::new());
     for (definition, image, environment) in prepared {
         let entry_point = &definition.entry_point;
         let command = &definition.command;
@@ -61,7 +71,7 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
         containers.push(TaskContainer { definition, container, process: None, health_check: None });
     }
 
-    let ended = signals.wait_for(|| start_ready_containers(target, &mut containers))?;
+    let ended = signals.wait_for(|| start_ready_containers(target, containers))?;
     Ok(ended.map_or(INTERRUPTED.into(), exit_code))
 }
 
