@@ -295,8 +295,8 @@ pub(crate) fn sources() -> Vec<(String, String)> {
             let name = path.strip_prefix(root).unwrap().to_str().unwrap().replace('\\', "/");
             if path.is_dir() {
                 let is_hidden = path.file_name().unwrap().to_str().unwrap().starts_with('.');
-                // What cargo and CDK write is not checked.
-                if !is_hidden && name != "target" && name != "tests/apps" {
+                // What cargo, npm and CDK write is not checked.
+                if !is_hidden && !path.ends_with("node_modules") && name != "target" && name != "tests/apps" {
                     folders.push(path);
                 }
             } else if path.extension().is_some_and(|extension| {
