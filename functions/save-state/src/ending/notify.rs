@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
 use cdkd_core::arn::Arn;
-use cdkd_core::render::notice::Notice;
-use cdkd_core::render::notice::RunFacts;
+use cdkd_core::name::RecordKey;
+use cdkd_core::render::notice::{Notice, RunFacts};
 use cdkd_core::run::Run;
+use cdkd_core::run::rollback::live::live_commit;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +61,11 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
 
     // A run that was refused early has no configuration, and one that destroys has no `notificationArns`.
     let config = config_if_readable(invocation, &run).await?;
-    let facts = config.as_deref().map_or_default(RunFacts::from);
+    let mut facts = config.as_deref().map_or_default(RunFacts::from);
+    if facts.is_rollback && facts.commit.is_none() && ended.status == "SUCCEEDED" {
+        // The notice matters more than its commit.
+        facts.commit = restored_commit(invocation, &facts.stacks).await.unwrap_or_default();
+    }
     let Some(notice) = Notice::for_run(&run, &ended, &facts) else { return Ok(Notified { notified: 0 }) };
 
     let mut topics: BTreeSet<String> = invocation.settings.notice_topic.iter().cloned().collect();
@@ -75,6 +80,17 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
     }
     let notified = topics.len() - errors.len();
     Error::first(errors).map(|()| Notified { notified })
+}
+
+/// Returns the commit that a rollback has made live. Only the history has that of a deploy without `git`.
+async fn restored_commit(invocation: &Invocation, stacks: &[RecordKey]) -> Result<Option<String>> {
+    let log = invocation.state.log().await?;
+    for stack in stacks {
+        if let Some(commit) = live_commit(stack, &log, &invocation.state).await? {
+            return Ok(Some(commit));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether the execution is a wave: a child execution that deploys some of the stacks of a large run. The end of a wave

@@ -419,6 +419,9 @@ fn topics_are_told_when_a_run_has_ended() {
     let planned = world.run("cdkd-plan", &json!({ "rollbackTo": "previous", "stacks": ["CommandN"] }));
     world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] })).output();
     wait_for(5);
+    // The first deploy had no `git`.
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "c0ffee1", "stacks": ["CommandN"] })).output();
+    wait_for(6);
 
     let describe = |notice: &Value| {
         json!([notice["content"]["title"], notice["metadata"]["additionalContext"]["commit"]])
@@ -431,6 +434,7 @@ fn topics_are_told_when_a_run_has_ended() {
             ["Deployed CommandN", "a1b2c3d"],
             ["Deployed CommandN", "e4f5a6b"],
             ["Rolled back CommandN", "a1b2c3d"],
+            ["Rolled back CommandN", "c0ffee1"],
         ])
     );
     run(world.aws.api(), &["runs"]).shows("roll back CommandN");
