@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use crate::address::ResourceAddress;
 use crate::name::ExportName;
 use crate::revision::required_resources;
-use crate::state::{Record, Taint};
+use crate::state::{Record, ResourceState, Taint};
 
 /// Describes the first difference between the record and the template of the last successful deploy:
 ///
@@ -15,11 +15,13 @@ use crate::state::{Record, Taint};
 /// - The template has a resource that the record lacks.
 ///
 /// The template is not evaluated, so a difference that a condition or a transform may explain is accepted. So is a
-/// resource that the last successful deploy has yet to delete (`is_left_over`).
+/// resource that the last successful deploy has yet to delete (`is_left_over`). `was_deployed` says whether that deploy
+/// is known to have had a resource at an address.
 pub(super) fn describe_difference(
     record: &Record,
     template: &Value,
     is_left_over: impl Fn(&ResourceAddress) -> bool,
+    was_deployed: impl Fn(&ResourceAddress, &ResourceState) -> bool,
 ) -> Option<String> {
     let has_transform = template.get("Transform").is_some();
     if !has_transform {
@@ -36,8 +38,10 @@ pub(super) fn describe_difference(
 
     for (address, pending_delete) in record.pending_resources() {
         // A *pending delete* is an old physical resource that waits for the clean-up. If a live resource has the same
-        // address, it has replaced the old one. The exception is a tainted resource, which a failed create has left.
-        let was_replaced = record.view(address).is_some() && Taint::from_state(pending_delete).is_none();
+        // address, it has replaced the old one, unless a rollback has brought the deployed one back. A tainted resource
+        // is what a failed create has left.
+        let is_new = record.view(address).is_some_and(|live| !was_deployed(address, live));
+        let was_replaced = is_new && Taint::from_state(pending_delete).is_none();
         // The list of leftovers has one address, such as `Queue#`, for all pending deletes of a resource.
         if was_replaced && !is_left_over(&address.all_pending_deletes()) {
             return Some(format!("a failed or unfinished deploy replaced `{address}`"));

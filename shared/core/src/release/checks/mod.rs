@@ -26,7 +26,8 @@ use crate::references::holds;
 use crate::revision::Revision;
 use crate::safeguard::Safeguard;
 use crate::secrets::attribute_store;
-use crate::state::Record;
+use crate::stack_plan::rollback::resources::{ResourceIdentities, identity_of, published_resources};
+use crate::state::{Record, ResourceState};
 use crate::{json, schema};
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
@@ -39,15 +40,16 @@ pub fn check_releasable(
     revision: &Revision,
 ) -> Result<()> {
     // The root stack has the empty path. Its record lists the resources that the last deploy has yet to delete, for
-    // the nested stacks too.
+    // the nested stacks too, and those that it has deployed.
     let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
+    let deployed = records.get("").and_then(published_resources).unwrap_or_default();
     // Only tests switch a safeguard off.
     if !Safeguard::CheckBeforeRelease.is_on() {
         return Ok(());
     }
 
     for (path, record) in records {
-        if let Some(Refusal { reason, hint }) = find_refusal(path, record, revision, &left_over) {
+        if let Some(Refusal { reason, hint }) = find_refusal(path, record, revision, &left_over, &deployed) {
             let message =
                 format!("{} cannot go back to CloudFormation, because {reason}", path.record_key(root));
             return Err(Error::new(Code::CannotRelease, message).hint(hint));
@@ -63,12 +65,13 @@ struct Refusal {
 }
 
 /// Returns the first reason to refuse the stack or nested stack at `path`. `left_over` has the addresses of the
-/// resources that the last successful deploy has yet to delete.
+/// resources that the last successful deploy has yet to delete, and `deployed` has the resources of that deploy.
 fn find_refusal(
     path: &StackPath,
     record: &Record,
     revision: &Revision,
     left_over: &[String],
+    deployed: &ResourceIdentities,
 ) -> Option<Refusal> {
     const DEPLOY_UNTIL_SUCCESS: &str = "deploy the app with cdkd until a deploy succeeds. Then release again";
 
@@ -107,8 +110,11 @@ fn find_refusal(
     }
 
     let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
+    let was_deployed = |address: &ResourceAddress, state: &ResourceState| {
+        deployed.get(&path.join(address)) == Some(&identity_of(state))
+    };
     let difference = match revision.templates.get(path) {
-        Some(template) => describe_difference(record, template, is_left_over),
+        Some(template) => describe_difference(record, template, is_left_over, was_deployed),
         None => Some("a failed or unfinished deploy added this nested stack".to_owned()),
     };
     if let Some(reason) = difference {
@@ -233,12 +239,18 @@ mod tests {
             refusal(json!({"pendingDeletes": pending, "deploy": {"stackId": "id", "leftOver": ["Q#"]}}))
                 .is_none()
         );
+        let after_deploy_of = |state: &Value| {
+            let identity = identity_of(&serde_json::from_value(state.clone()).unwrap());
+            json!({"pendingDeletes": pending, "deploy": {"stackId": "id", "resources": {"Q": identity}}})
+        };
+        assert!(refusal(after_deploy_of(&queue)).is_none());
         let mut arrived = queue.clone();
         arrived["metadata"] =
             json!({"cdkd": {"arrival": {"from": {"stack": "Old", "logicalId": "Q"}, "published": false}}});
         for (fields, why) in [
             (json!({"resources": two}), "left `Old` in the stack"),
             (json!({"pendingDeletes": pending}), "deploy replaced `Q`"),
+            (after_deploy_of(&pending[0]), "deploy replaced `Q`"),
             (json!({"resources": {}}), "`Q` has left the stack"),
             (json!({"resources": {"Q": arrived}}), "moving `Q`"),
             (json!({"retired": {"old": ["Q"]}}), "`old` is retired"),
