@@ -255,13 +255,18 @@ impl<'r> Downstream<'r> {
         importers
     }
 
-    /// Returns the stacks that may have an old value.
-    pub(crate) fn outdated(&self, outputs: &Outputs) -> BTreeSet<&'r RecordKey> {
+    /// Returns the stacks that may have an old value. A reader is current too if it `has_next_value`, which the output
+    /// gets before the deletes.
+    pub(crate) fn outdated(
+        &self,
+        outputs: &Outputs,
+        has_next_value: impl Fn(&Reader<'_>) -> bool,
+    ) -> BTreeSet<&'r RecordKey> {
         let mut outdated = self.outdated_importers();
         for reader in self.readers() {
             // A reader is outdated if it has another value (`Different`), and also if its record does not say which
             // value it has (`Unknown`).
-            if reader.compare(reader.value_in(outputs)) != Match::Same {
+            if reader.compare(reader.value_in(outputs)) != Match::Same && !has_next_value(&reader) {
                 outdated.insert(reader.key);
             }
         }
@@ -273,7 +278,7 @@ impl<'r> Downstream<'r> {
     /// # Errors
     /// Returns `StackHasActiveImportsError`.
     pub fn check(&self, outputs: &Outputs) -> Result<()> {
-        let outdated = self.outdated(outputs);
+        let outdated = self.outdated(outputs, |_| false);
         if outdated.is_empty() {
             return Ok(());
         }

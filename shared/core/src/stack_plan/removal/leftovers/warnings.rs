@@ -77,7 +77,7 @@ impl Plan {
         (!addresses.is_empty()).then(|| {
             format!(
                 "{} keeps the old {} for {readers}, which may still use a value that it has read, so its delete stays \
-                 pending until that is deployed again; the next deploy of {0} then makes it",
+                 pending until that is deployed again; the next deploy of {0} then makes it, and asks before it loses data",
                 self.key,
                 Vec::from_iter(addresses).join(", ")
             )

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::address::StackPath;
 use crate::references::deleted::DeletedResources;
+use crate::references::export_state::root_stack_of;
 use crate::references::read_values::Match;
 use crate::references::readers::Reader;
 use crate::run::plan::{RunPlan, StackPlan};
@@ -74,6 +75,16 @@ impl StackPlan {
         }
     }
 
+    /// Whether a reader already has the value that an output of this stack will have after the run.
+    pub(super) fn keeps_value_of(&self, reader: &Reader<'_>) -> bool {
+        if root_stack_of(&reader.source) != *self.key() {
+            return false;
+        }
+        let path = StackPath::below(self.key(), &reader.source).unwrap_or_default();
+        let NextValue::Known(next) = self.next_value(&path, reader.output) else { return false };
+        reader.compare(Some(&next)) == Match::Same
+    }
+
     /// Returns the effect of the plan on a reader that is not part of the run, or `None` if it is not affected.
     pub(super) fn effect_on(&self, reader: &Reader<'_>, deletes: &PlannedDeletes) -> Option<ReaderEffect> {
         // If the resource behind the value has moved to this stack, only its delete affects the reader, because the
@@ -85,14 +96,11 @@ impl StackPlan {
             return is_deleted.then_some(ReaderEffect::Loses);
         }
 
-        // A reader that already has the next value is not affected.
-        let path = StackPath::below(self.key(), &reader.source).unwrap_or_default();
-        let current = self.current_value(&path, reader.output);
-        if let NextValue::Known(next) = &self.next_value(&path, reader.output)
-            && reader.compare(Some(next)) == Match::Same
-        {
+        if self.keeps_value_of(reader) {
             return None;
         }
+        let path = StackPath::below(self.key(), &reader.source).unwrap_or_default();
+        let current = self.current_value(&path, reader.output);
 
         // The reader may have missed a deploy, and still have the name of a table that was replaced since.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {

@@ -211,7 +211,8 @@ impl RunPlan<'_> {
         if !producer.deletes_leftovers() {
             return;
         }
-        let outdated = self.outside_downstream(producer, records).outdated(outputs);
+        let downstream = self.outside_downstream(producer, records);
+        let outdated = downstream.outdated(outputs, |reader| producer.keeps_value_of(reader));
         for candidate in candidates {
             if candidate.stack.key() == producer.key() && producer.is_leftover(candidate.step) {
                 candidate.readers.extend(outdated.iter().map(|key| root_stack_of(key).to_string()));
