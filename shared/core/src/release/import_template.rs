@@ -11,8 +11,8 @@ use super::policy_copies::inline_policies;
 use super::resources::ImportPlanner;
 use super::stack_policy::{FROZEN, PROTECTED};
 use super::{
-    AddedStatements, Deployed, Effects, HandBack, ImportedResource, MovedResource, Observed, lookups,
-    policy_after_release,
+    AbandonedResource, AddedStatements, Deployed, Effects, HandBack, ImportedResource, MovedResource,
+    Observed, lookups, policy_after_release,
 };
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
@@ -88,7 +88,21 @@ pub(super) fn plan_stack(
     deployed.moved = in_dependency_order(moved, record)?;
     let template = build_import_template(record, &deployed, &resources, &effects);
     check_limits(key, record, &template, &deployed)?;
-    Ok(HandBack { key: key.clone(), name, template, imported, anew })
+    Ok(HandBack { key: key.clone(), name, template, imported, anew, abandoned: abandoned_resources(record) })
+}
+
+fn abandoned_resources(record: &Record) -> Vec<AbandonedResource> {
+    // An old resource may have the id of a current one, as when a replacement has only overwritten a setting.
+    let is_current = |old: &ResourceState| record.resource_states().any(|(_, state)| state.has_same_id(old));
+    record
+        .pending_resources()
+        .filter(|(_, state)| !is_current(state) && state.destination().is_none())
+        .map(|(logical_id, state)| AbandonedResource {
+            logical_id: logical_id.to_string(),
+            type_name: state.type_name().to_string(),
+            physical_id: state.id().to_string(),
+        })
+        .collect()
 }
 
 /// Brings the recorded identifier of a resource into the form that an import accepts.

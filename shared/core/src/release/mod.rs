@@ -57,7 +57,7 @@ pub(crate) use self::deployed::MovedResource;
 pub use self::effects::Effects;
 use self::handover::stack_name_in_arn;
 use self::import_template::plan_stack;
-pub use self::plan::{HandBack, RecreatedResource};
+pub use self::plan::{AbandonedResource, HandBack, RecreatedResource};
 pub use self::policy_copies::{InlinePolicy, copied_policies};
 pub use self::repositories::AddedStatements;
 pub use self::resources::{Observed, import_may_write, resources_to_read};

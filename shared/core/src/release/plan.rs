@@ -24,6 +24,16 @@ pub struct HandBack {
     pub imported: Vec<ImportedResource>,
     /// The logical ids and types of the resources that CloudFormation creates again, because it cannot import them.
     pub anew: Vec<(String, String)>,
+    /// The pending deletes. No template has them, so they stay in AWS without a stack.
+    pub abandoned: Vec<AbandonedResource>,
+}
+
+/// A replaced or removed resource that neither cdkd nor CloudFormation deletes after a release.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AbandonedResource {
+    pub logical_id: String,
+    pub type_name: String,
+    pub physical_id: String,
 }
 
 /// A custom resource whose handler gets a second `Create`, or a resource whose servers may be replaced.

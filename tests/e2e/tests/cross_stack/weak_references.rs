@@ -8,6 +8,8 @@ use cdkd_e2e::{
 use cdkd_test_support::REGION;
 use serde_json::{Value, json};
 
+use crate::migration::release::release;
+
 /// Returns a stack whose output `Url` names a queue. Another `queue` replaces it.
 fn store(name: &str, queue: &str) -> Stack {
     let resource = json!({ "Type": QUEUE, "Properties": { "QueueName": format!("{name}-{queue}") } });
@@ -119,6 +121,43 @@ fn g13_a_later_deploy_names_the_reader_behind_another_stack_that_still_has_the_o
 
     let planned = world.deploy_with(store("LeftStore", "two"), json!({ "options": { "dryRun": true } }));
     assert!(planned.says("keeps the old `Q` for LeftFront"));
+}
+
+#[test]
+fn g13_a_reader_whose_value_comes_back_holds_no_other_leftover() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    world.give_up_data();
+    let app = |url: &str, queue: Option<&str>| {
+        let mut resources = json!({ "P": setting(&json!("kept")) });
+        if let Some(queue) = queue {
+            resources["Q"] = json!({ "Type": QUEUE, "Properties": { "QueueName": queue } });
+        }
+        Stack::new("ReturnStore", &json!({ "Resources": resources, "Outputs": { "Url": { "Value": url } } }))
+    };
+    world.deploy([app("first", Some("return-spare")), reader("ReturnFront", "ReturnStore")]);
+    world.fail(QUEUE, "DELETE", "return-spare");
+    assert!(world.try_deploy(app("second", None)).says("deletesPending"));
+    assert_eq!(world.queues("return"), 1);
+
+    let run = world.deploy_with(app("first", None), json!({ "allowDataLoss": ["ReturnStore.Q"] }));
+    assert!(!run.says("keeps the old"), "{}", run.outcome);
+    assert_eq!(world.queues("return"), 0);
+}
+
+#[test]
+fn g13_a_release_names_the_old_resource_that_it_leaves_to_a_reader() {
+    let world = world();
+    world.give_up_data();
+    world.deploy([store("LeavingStore", "one"), reader("LeavingFront", "LeavingStore")]);
+    let old = world.held("LeavingFront");
+    world.deploy(store("LeavingStore", "two"));
+
+    for flag in ["--dry-run", "--yes"] {
+        let (succeeded, said) = release(&world, &["LeavingStore", flag]);
+        let line = format!("! Q  AWS::SQS::Queue  {old}");
+        assert!(succeeded && said.contains("stay in AWS without a stack") && said.contains(&line), "{said}");
+    }
+    assert!(world.queue_lives(&old));
 }
 
 #[test]

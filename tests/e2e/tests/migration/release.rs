@@ -319,6 +319,34 @@ fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() 
 }
 
 #[test]
+fn a_stack_goes_back_after_the_rollback_of_a_retained_replacement() {
+    let world = world();
+    world.give_up_data();
+    let name = "BackAfterRollback";
+    let queue = |queue_name: &str| {
+        json!({
+            "Type": "AWS::SQS::Queue", "Properties": { "QueueName": queue_name },
+            "DeletionPolicy": "Retain", "UpdateReplacePolicy": "Retain",
+        })
+    };
+    world.deploy(Stack::with(name, &json!({ "Jobs": queue("back-first") })));
+    let url = world.physical_id(name, "Jobs");
+    let mut bad = setting(&json!("back-after-rollback-fails"));
+    bad["DependsOn"] = json!("Jobs");
+    world.fail(cdkd_e2e::PARAMETER, "CREATE", "back-after-rollback-fails");
+    let failing = Stack::with(name, &json!({ "Jobs": queue("back-second"), "Bad": bad }));
+    world.try_deploy(failing).refused("ProvisioningFailed");
+
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(
+        succeeded && said.contains("stay in AWS without a stack") && said.contains("back-second"),
+        "{said}"
+    );
+    world.check_not_on_record(name);
+    assert!(world.queue_lives(&url) && world.queue_lives(&url.replace("back-first", "back-second")));
+}
+
+#[test]
 fn a_release_that_would_replace_a_resource_is_refused() {
     let world = world();
     let name = "BackWithOwnId";

@@ -58,6 +58,13 @@ impl<'p> Summary<'p> {
         };
         add_section("and creates these again", self.created_again_lines());
         add_section("It changes these", self.changed_resource_lines(&deployed));
+        let abandoned = plan.abandoned.iter().map(|old| {
+            one_line(&format!("! {}  {}  {}", old.logical_id, old.type_name, old.physical_id)).into()
+        });
+        add_section(
+            "These old resources stay in AWS without a stack. Delete them yourself once nothing uses them",
+            abandoned.collect(),
+        );
 
         // A live setting differs from the app, such as the `VisibilityTimeout` of a queue that was changed by hand. The
         // release either resets it, or keeps it until the next `cdk deploy` (`is_kept`).
