@@ -61,6 +61,8 @@ async fn steps(run: &mut Run, alone: bool) -> Result<(), Error> {
             );
         }
     }
+    run.abandoned =
+        plans.iter().flat_map(|plan| &plan.abandoned).map(|old| old.physical_id.clone()).collect();
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
     run.intent.input =
         json!({ "stacks": on_record, "region": REGION, "retainAll": true, "handOver": has_consumers });

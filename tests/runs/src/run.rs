@@ -192,6 +192,8 @@ pub struct Run {
     pub output: Value,
     /// Its `result.json`.
     pub result: Value,
+    /// The physical ids of the resources of which a release has said that they stay in AWS.
+    pub abandoned: BTreeSet<String>,
 }
 
 impl Run {

@@ -44,15 +44,15 @@ impl Checker {
             }
         }
         self.may_stay.extend(&account.cloud.borrow().retained);
+        self.left_by_failed_creates.extend(&account.cloud.borrow().left_by_failed_creates);
 
-        // A release does not hand the pending deletes to CloudFormation, so they stay (docs/guides/release.md).
+        // A release does not hand the pending deletes to CloudFormation. They stay, and it has to name them.
+        let is_abandoned = |id: &String| runs.iter().any(|run| run.abandoned.contains(id));
         for stack in STACKS.into_iter().filter(|name| after.stack(*name).is_in_cloudformation) {
             let seen = self.view.stack(stack);
-            if self.is_plain(stack) {
-                continue;
-            }
             for (id, resource) in &after.resources {
-                if seen.lists(id) && !after.stack(stack).has_resource(id) {
+                let is_left = seen.lists(id) && !after.stack(stack).has_resource(id);
+                if is_left && (is_abandoned(id) || !self.is_plain(stack)) {
                     self.may_stay.insert(resource.serial);
                 }
             }
