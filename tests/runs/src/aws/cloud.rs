@@ -229,6 +229,8 @@ pub struct Cloud {
     pub checked_changes: Vec<Change>,
     /// The serials of the queues that have ever had the mark of those that a template retains.
     pub retained: BTreeSet<u64>,
+    /// The serials of the resources that exist although their creates were reported as failed.
+    pub left_by_failed_creates: BTreeSet<u64>,
     /// Whether somebody has given [`POWERLESS`] its permissions, and has brought the handlers back that were gone.
     pub allows_all: bool,
     /// When the last slow update of a function ends, by the serial of the function.

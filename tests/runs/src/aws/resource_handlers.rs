@@ -48,7 +48,12 @@ pub fn handle(cloud: &mut Cloud, actor: &Actor, call: &Call<'_>, failing: Option
     }
 
     match carry_out(cloud, actor, call, timing == Some(FaultTiming::Midway)) {
-        Ok(id) => Ended { identifier: Some(identifier_in(&id).to_owned()), error: fault },
+        Ok(id) => {
+            if *operation == Operation::Create && fault.is_some() {
+                cloud.left_by_failed_creates.extend(cloud.resources.get(&id).map(|resource| resource.serial));
+            }
+            Ended { identifier: Some(identifier_in(&id).to_owned()), error: fault }
+        }
         Err(Refusal::AlreadyExists) if fault.is_some() => Ended { identifier: echo, error: fault },
         Err(Refusal::InvalidRequest)
             if *operation == Operation::Update

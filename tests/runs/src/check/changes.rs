@@ -139,8 +139,12 @@ impl Scene<'_> {
         )?;
 
         let has_alarm = run.failure.as_ref().is_some_and(|failure| failure.code == "AlarmTriggered");
+        // What a failed create has left has to make room for the next create, before any alarm is watched.
+        let is_created_again = |other: &Change| other.operation == Operation::Create && other.id == change.id;
+        let makes_room = self.checker.left_by_failed_creates.contains(&serial)
+            && self.changes.iter().any(is_created_again);
         ensure(
-            !has_alarm,
+            !has_alarm || makes_room,
             (Invariant::GuardsHold, "a resource is deleted although an alarm has gone off"),
             detail,
         )?;

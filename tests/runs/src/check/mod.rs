@@ -202,6 +202,8 @@ pub struct Checker {
     former_owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
+    /// The serials of the resources that exist although their creates were reported as failed.
+    left_by_failed_creates: BTreeSet<u64>,
     /// The serials of the queues that deploys have retained, by the stacks and paths that have had no resource since.
     retained: BTreeMap<(StackName, String), u64>,
     /// The serials of the resources that a destroy has retained, and that no stack has had since.
