@@ -59,7 +59,13 @@ impl Scene<'_> {
             return has_rule || intent.may_lose.is_some();
         }
 
-        let keeps_expiring = self.before.stack(stack).expires && intent.input["expireIn"] != "never";
+        // A stack that gets another owner, or its first one, stops expiring.
+        let seen = self.before.stack(stack);
+        let gets_owner = seen.was_deployed
+            && intent.chosen().contains(&stack)
+            && !intent.removes(stack)
+            && intent.settings.as_ref().is_some_and(|settings| settings.app != seen.app);
+        let keeps_expiring = seen.expires && intent.input["expireIn"] != "never" && !gets_owner;
         let has_pattern = intent.consents().iter().any(|name| name == EVERYTHING);
         has_rule || !has_pattern && (intent.is_strict() || !keeps_expiring)
     }
