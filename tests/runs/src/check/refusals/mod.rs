@@ -604,8 +604,12 @@ impl<'a> PlannedStacks<'a> {
 
     /// Whether the run has a queue at the place where its stack has published it.
     fn is_wanted_back(&self, id: &str) -> bool {
-        let mark = &self.scene.before.resources[id].properties["DelaySeconds"];
-        self.planned.iter().any(|(name, stack)| {
+        let queue = &self.scene.before.resources[id];
+        let mark = &queue.properties["DelaySeconds"];
+        // Another stack may have an equal queue.
+        let mut owners =
+            self.planned.iter().filter(|(name, _)| self.scene.checker.owns(**name, queue.serial));
+        owners.any(|(name, stack)| {
             let published =
                 self.scene.checker.published(*name).into_iter().flat_map(|published| &published.resources);
             let mut places =
