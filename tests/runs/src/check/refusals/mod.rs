@@ -249,6 +249,7 @@ impl<'a> PlannedStacks<'a> {
                     || self.wants_taken_queue()
                     || self.wants_taken_fixed_name()
                     || self.wants_taken_proxy_export()
+                    || self.cannot_restore_imported_code()
             }
             "TerminationProtected" => {
                 self.any_stack(|name| intent.removes(name) && self.is_protected(name))

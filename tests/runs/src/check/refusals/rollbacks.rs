@@ -5,7 +5,7 @@
 
 use super::PlannedStacks;
 use crate::app::{Kind, Source, StackName};
-use crate::aws::cloud::Resource;
+use crate::aws::cloud::{FUNCTION, Resource};
 use crate::check::past::{Completion, PastRun, Purpose, Reach};
 
 impl PlannedStacks<'_> {
@@ -57,6 +57,21 @@ impl PlannedStacks<'_> {
             "UnsupportedStateVersion" => any(&|stack| seen(stack).is_of_newer_tool),
             _ => false,
         }
+    }
+
+    /// Whether a rollback reports that it gives up an imported function whose code a deploy has overwritten. Cloud
+    /// Control does not return the code, so the rollback cannot bring it back.
+    pub(super) fn cannot_restore_imported_code(&self) -> bool {
+        let checker = self.scene.checker;
+        let is_reported = self.run.failure.as_ref().is_some_and(|why| why.message.contains("keeps the Code"));
+        let is_overwritten = |resource: &Resource| {
+            resource.type_name == FUNCTION
+                && checker.updated_since_import.contains(&resource.serial)
+                && self.any_stack(|name| checker.owns(name, resource.serial))
+        };
+        self.run.intent.is_rollback()
+            && is_reported
+            && self.scene.before.resources.values().any(is_overwritten)
     }
 
     /// Whether a resource has moved between two stacks, and the rollback may include only one of them. It includes both
