@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use cdkd_core::input::options::{OnExportChange, OnExportRemoval};
 
 use super::PlannedStacks;
-use crate::app::{STACKS, StackName};
+use crate::app::{STACKS, Source, StackName};
 use crate::aws::cloud::{PARAMETER, named_by};
 use crate::run::Command;
 
@@ -220,6 +220,7 @@ impl<'a> PlannedStacks<'a> {
         self.loses_import(name, losses)
             || self.has_value_of_lost_resource(name, losses)
             || self.may_hold_anything(name) && !losses.resources.is_empty()
+            || self.may_import_lost_resource(name, losses)
             || self.holds_lost_resource(name, losses)
     }
 
@@ -262,6 +263,19 @@ impl<'a> PlannedStacks<'a> {
             }
         }
         false
+    }
+
+    /// A record of an earlier version of cdkd does not say what an export refers to, so the new template has to tell.
+    fn may_import_lost_resource(&self, name: StackName, losses: &Losses<'_>) -> bool {
+        let checker = self.scene.checker;
+        let refers_to_lost_resource = |export: &String| {
+            let Some(exporter) = self.exporter(export) else { return false };
+            let stack = &self.planned[&exporter];
+            let (Source::Ref(slot) | Source::Arn(slot)) = stack.exports[export].value else { return false };
+            let id = self.seen(exporter).ids.get(&stack.resources[&slot].path(slot));
+            id.is_some_and(|id| losses.resources.contains(id))
+        };
+        checker.has_earlier_records && checker.known(name).imports.keys().any(refers_to_lost_resource)
     }
 
     /// Whether a stack has imported a lost resource of another stack, or has a resource that refers to one.
