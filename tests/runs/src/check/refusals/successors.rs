@@ -5,7 +5,7 @@
 //! queues stand for all resources with data.
 
 use super::PlannedStacks;
-use crate::app::{Kind, STACKS};
+use crate::app::{Kind, OPTIONAL, STACKS};
 use crate::aws::cloud::{QUEUE, named_by};
 
 impl PlannedStacks<'_> {
@@ -48,7 +48,9 @@ impl PlannedStacks<'_> {
     pub(super) fn creates_queue(&self) -> bool {
         self.planned.iter().any(|(name, stack)| {
             let mut queues = stack.resources.iter().filter(|(_, resource)| resource.kind == Kind::Queue);
-            stack.is_broken || queues.any(|(slot, _)| self.staying(*name, *slot).is_none())
+            let gets_optional =
+                self.condition_may_be(*name, true) && !self.seen(*name).ids.contains_key(OPTIONAL);
+            stack.is_broken || gets_optional || queues.any(|(slot, _)| self.staying(*name, *slot).is_none())
         })
     }
 }
